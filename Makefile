@@ -274,7 +274,7 @@ budgets: build browser-setup ## check the web UI's resource and latency budgets 
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
 
-fix: ui $(TEST_MAINS) ## format Rust, Python and the web UI, apply clippy's suggestions, regenerate docs/reference and pin new stored texts
+fix: ui $(TEST_MAINS) ## format Rust, Python and the web UI, apply clippy's suggestions, regenerate docs/reference and pin new messages and keywords
 	cargo fmt --all
 	@rustfmt --edition 2024 $(TEST_MODULES)
 	npm --prefix ui run fix

@@ -138,11 +138,11 @@ def test_an_alarm_is_acknowledged_from_the_list(lab, feed):
     alarms.button.click()
     until(lambda: alarms.table.topLevelItem(0).text(2) == "acknowledged", "it is acknowledged")
     assert alarms.table.selectedItems() and alarms.alarms[0].acknowledged_by == "ann"
-    lost = replace(alarms.alarms[0], text="lab-c has not been heard of", guidance="Call the operator.")
-    assert (message(lost), advice(lost)) == ("lab-c has not been heard of", "Call the operator.")
+    lost = replace(alarms.alarms[0], text="lab-c is not responding", guidance="Call the operator.")
+    assert (message(lost), advice(lost)) == ("lab-c is not responding", "Call the operator.")
     assert "may have ended" in advice(replace(lost, chattering=True))
     back = replace(lost, state="returned", active=False, acknowledged=False)
-    assert (message(back), advice(back)) == ("Ended: lab-c has not been heard of", "Acknowledge the alarm.")
+    assert (message(back), advice(back)) == ("Ended: lab-c is not responding", "Acknowledge the alarm.")
     assert advice(replace(back, state="latched")) == "Reset the alarm."
 
 
@@ -316,7 +316,7 @@ def test_selected_tag_is_written_only_after_the_confirmation(site, lab, feed):
     assert dialog.question.text() == f"Set {VENT} to open?"
     QTest.keyClick(dialog, Qt.Key.Key_Return)
     assert switch.dialog is None
-    until(lambda: "given up" in site.cli("audit", "ls"), "the selection is released")
+    until(lambda: "deselected" in site.cli("audit", "ls"), "the selection is released")
     assert lab.read(VENT).setpoint is None
     switch.on_button.click()
     until(lambda: switch.dialog, "the dialog opens").confirm_button.click()

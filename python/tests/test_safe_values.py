@@ -111,7 +111,7 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
         site.nodes["lab-a"].kill()
         site.nodes["lab-a"].start()
         good(lab, POWER)
-    with pytest.raises(AssertionError, match="not being approached"):
+    with pytest.raises(AssertionError, match="no ramp in progress"):
         site.cli("ramp", "resume", POWER)
     until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
     assert power(tmp_path) == 0
@@ -123,7 +123,7 @@ def test_action_from_before_a_trip_does_not_undo_the_safe_value(start, tmp_path)
     annealing = lab.run("hall/heater/anneal", wait="committed")
     until(lambda: power(tmp_path) == 40, "the action heats")
     trip(tmp_path)
-    until(lambda: "driven to its safe value" in site.cli("audit", "ls"), "the trip is committed")
+    until(lambda: "set to its safe value" in site.cli("audit", "ls"), "the trip is committed")
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
     (tmp_path / "go").touch()
@@ -149,7 +149,7 @@ def test_safe_value_outlasts_a_short_trip_and_is_audited_without_a_response(star
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
     (tmp_path / "busy").unlink()
-    until(lambda: "driven to its safe value" in site.cli("audit", "ls"), "the write is audited")
+    until(lambda: "set to its safe value" in site.cli("audit", "ls"), "the write is audited")
     assert power(tmp_path) == 0
 
 
@@ -227,7 +227,7 @@ def test_takeover_policy_waits_for_the_first_verdict(start, tmp_path):
     (tmp_path / "writes").write_text("30\n")
     (tmp_path / "unreadable").touch()
     site.nodes["lab-a"].start()
-    until(lambda: "0 of 1 as set" in site.cli("audit", "ls"), "the heater is reconciled")
+    until(lambda: "0 of 1 match their setpoints" in site.cli("audit", "ls"), "the heater is reconciled")
     (tmp_path / "unreadable").unlink()
     until(lambda: power(tmp_path) == 70, "the setpoint is written again")
 

@@ -89,14 +89,15 @@ export class Alarms {
     const acknowledgement = { acknowledged: true, by: actor, acknowledgedAt: now, since: now };
     if (op === 'acknowledge') {
       if (occurrence !== alarm.occurrence)
-        return refused('LAB7102', `${path}: its present occurrence is ${alarm.occurrence}`, 'Look at it again.');
+        return refused('LAB7102', `${path}: its current occurrence is ${alarm.occurrence}`, 'Look at it again.');
       Object.assign(alarm, acknowledgement);
     } else if (!text && ['shelve', 'out-of-service', 'comment'].includes(op))
       return refused('LAB7103', `${path}: a reason is needed`, 'Say why.');
     else if (op === 'shelve') {
       const until = untilUnixNs === undefined ? Infinity : Number(untilUnixNs / 1_000_000n);
       const max = CLASSES[alarm.config.class]?.maxShelveMs ?? 8 * HOUR;
-      if (until > now + max) return refused('LAB7105', `${path}: a shelf ends in the future, within ${max / 1000} s at most`, 'Take less.');
+      if (until > now + max)
+        return refused('LAB7105', `${path}: shelving must end in the future, after ${max / 1000} s at most`, 'Take less.');
       alarm.shelf = { until, by: actor, reason };
     } else if (op === 'unshelve') Object.assign(alarm, { shelf: undefined, ...acknowledgement });
     else if (op === 'out-of-service') alarm.out = { sinceUnixNs: ns(now), by: actor, reason };

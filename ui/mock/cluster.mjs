@@ -135,7 +135,7 @@ export class Cluster {
     if (left.length > 0 && !this.successorOf(name))
       return refused('LAB4014', `${name} is the only node that can own ${left.map((each) => each.name).join(', ')}`, 'Start another node.');
     this.nodeOf(name).isDraining = true;
-    this.audit.record({ actor, action: 'drain', target: name, detail: 'hands its segments over', reason });
+    this.audit.record({ actor, action: 'drain', target: name, detail: 'hands over its segments', reason });
     left.forEach((segment, i) => {
       segment.successor = this.successorOf(name);
       setTimeout(() => this.move(segment, segment.successor, GrantCause.DRAINED), HAND_OVER_MS * (i + 1));

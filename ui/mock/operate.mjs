@@ -54,7 +54,7 @@ export class Operate {
         'interlock',
         refused(
           'LAB7201',
-          `the ${stage} ${name} keeps ${tag} from being driven, except to 0 W: its requirement is not met`,
+          `the ${stage} interlock ${name} blocks writes to ${tag}, except to 0 W: its requirement is not met`,
           'See `labkeeper why TAG`; put right what it requires.',
         ),
       ]),
@@ -79,7 +79,7 @@ export class Operate {
     const selection = this.selections.get(known.tag);
     this.selections.delete(known.tag);
     if (selection?.id === id && selection.until > Date.now()) return undefined;
-    return refused('LAB3027', `${known.tag} is selected before it is written to, and command ${id} has no selection`, 'Select it again.');
+    return refused('LAB3027', `${known.tag} must be selected before it is written, and command ${id} has no selection`, 'Select it again.');
   }
 
   select({ id, tag, value, actor }) {
@@ -108,7 +108,7 @@ export class Operate {
   steer({ tag, how, actor }) {
     const ramp = this.ramps.get(tag);
     if (!ramp || ramp.state > RampState.STOPPING)
-      return { error: refused('LAB3026', `${tag} is not being approached step by step`, 'See how it stands.') };
+      return { error: refused('LAB3026', `${tag} has no ramp in progress`, 'See how it stands.') };
     const state = { [RampSteer.HOLD]: RampState.HELD, [RampSteer.RESUME]: RampState.RAMPING, [RampSteer.STOP]: RampState.STOPPED }[how];
     Object.assign(ramp, { state, by: actor, since: Date.now(), ...(how === RampSteer.RESUME && { start: ramp.known.value }) });
     if (state === RampState.STOPPED) this.cluster.stopAt(ramp.command, ramp.known);

@@ -10,6 +10,7 @@ use labkeeper_audit::file::{Header, target_filter};
 use labkeeper_audit::{Block, Part, View};
 use labkeeper_machine::{AuditEntry, Machine};
 use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_model::message::Wording;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
@@ -147,8 +148,10 @@ pub(crate) fn visible_to(site: &SiteSpec, reader: &Caller) -> impl Fn(&AuditEntr
 /// Truncates the detail of a site change at the point where the notification routes begin. Rejections, and entries written at feature level
 /// 1, quote webhooks and templates, including their secret keys.
 fn redact_routes(entry: &mut v1::AuditEntry) {
-    if let Some(routes) = entry.detail.find("notify.").filter(|_| entry.action == "site") {
-        entry.detail.replace_range(routes.., "notify...");
+    for detail in [&mut entry.detail, &mut entry.reworded_detail] {
+        if let Some(routes) = detail.find("notify.").filter(|_| entry.action == "site") {
+            detail.replace_range(routes.., "notify...");
+        }
     }
 }
 
@@ -210,6 +213,7 @@ fn last_entry_number(machine: &Machine) -> u64 {
 }
 
 fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
+    let detail = entry.detail.worded(Wording::Pinned);
     v1::AuditEntry {
         number: entry.number,
         log_index: entry.log_index,
@@ -217,7 +221,8 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
         actor: entry.actor.clone(),
         action: entry.action.clone(),
         target: entry.target.clone(),
-        detail: entry.detail.clone(),
+        reworded_detail: if entry.detail == detail { String::new() } else { entry.detail.to_string() },
+        detail,
         reason: entry.reason.clone(),
         before: entry.before.clone(),
         after: entry.after.clone(),

@@ -123,7 +123,7 @@ fn loss_to_wire(scope: &Scope, loss: &LockLoss) -> v1::ControlLoss {
         holder: loss.holder.clone(),
         client: loss.client.clone(),
         at_unix_ms: loss.at.as_millis(),
-        how: loss.cause.describe(),
+        how: loss.cause.describe().into(),
         by,
     }
 }

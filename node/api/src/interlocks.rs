@@ -117,7 +117,7 @@ fn status_to_wire(name: &Name, state: &InterlockView<'_>) -> v1::InterlockStatus
         tags: state.spec.tags.iter().map(ToString::to_string).collect(),
         state: state.status().to_string(),
         blocks: state.blocks(),
-        why: state.describe_requirement(),
+        why: state.describe_requirement().into(),
         since_unix_ms: state.state.since.as_millis(),
         forced: state.state.forced.iter().map(ToString::to_string).collect(),
         defeat,

@@ -45,7 +45,7 @@ fn route_to_wire(machine: &Machine, name: &Name, record: RouteStats) -> Option<v
         told: record.sent,
         told_unix_ms: record.last_sent_at.map_or(0, Timestamp::as_millis),
         given_up: record.given_up,
-        failing: record.failing.unwrap_or_default(),
+        failing: record.failing.unwrap_or_default().into(),
         refused: record.refused.unwrap_or_default(),
         test_response: record.test_response.unwrap_or_default(),
     })
@@ -62,10 +62,10 @@ fn notification_to_wire(pending: &PendingNotification, next: Timestamp) -> v1::N
         state: pending.state.clone(),
         priority: pending.priority.as_str().to_owned(),
         segment: pending.segment.as_ref().map_or_else(String::new, Name::to_string),
-        text: pending.text.clone(),
+        text: pending.text.to_string(),
         at_unix_ms: pending.at.as_millis(),
         attempts: pending.attempts,
         next_unix_ms: next.as_millis(),
-        error: pending.error.clone(),
+        error: pending.error.to_string(),
     }
 }

@@ -47,7 +47,9 @@ pub(crate) fn explanation(machine: &Machine, tag: &TagPath) -> Option<Explanatio
 pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v1::Error> {
     let stored = command.error.as_ref()?;
     let mut error = v1::Error::from(stored);
-    let is_current = |setpoint: &Setpoint| stored.1.contains(&format!(" revision {},", setpoint.revision));
+    let is_current = |setpoint: &Setpoint| {
+        stored.1.worded(labkeeper_model::message::Wording::Pinned).contains(&format!(" revision {},", setpoint.revision))
+    };
     if stored.0 == ErrorCode::RevisionConflict
         && machine.setpoint(&command.tag).is_some_and(|setpoint| is_current(setpoint))
         && let Some(origin) = describe(machine, &command.tag)

@@ -211,7 +211,7 @@ impl Stop {
         }
         let stopped = latest.filter(|record| record.call.stop_requested_by.is_some());
         let error = stopped.filter(|record| record.state() == CommandState::Unknown).and_then(|record| record.error.clone());
-        error.map_or(Ok(()), |(_, error)| Err(Failed(error)))
+        error.map_or(Ok(()), |(_, error)| Err(Failed(error.into())))
     }
 
     /// Checks that a device that cannot be stopped has no move left to make.

@@ -44,7 +44,7 @@ impl SiteChange<'_> {
                 continue;
             };
             let path = vec!["interlocks".to_owned(), name.to_string()];
-            warnings.push(Problem { severity: Severity::Warning, path, message, remedy: remedy.to_owned() });
+            warnings.push(Problem { severity: Severity::Warning, path, message: message.into(), remedy: remedy.into() });
         }
         warnings
     }

@@ -76,8 +76,8 @@ impl CliError {
         Self { text: format!("{}; {hint}", self.text), ..self }
     }
 
-    /// Suggests `--text` if a text tag has refused a value that looks like a number or a boolean. The node's message is a stored text, so
-    /// its wording is stable.
+    /// Suggests `--text` if a text tag has refused a value that looks like a number or a boolean. It recognizes the wording of
+    /// `value_wrong_type`.
     #[must_use]
     pub(super) fn with_text_hint(self) -> Self {
         if self.has_code(ErrorCode::WrongType) && self.text.contains("the tag takes string") {

@@ -172,7 +172,7 @@ impl ReportQueue {
             changes.push(self.level_report(level));
         }
         if let Some(Err(cause)) = self.quality.as_ref().filter(|_| !self.reported.is_bad) {
-            changes.push(AlarmReport::Bad { cause: cause.clone() });
+            changes.push(AlarmReport::Bad { cause: cause.as_str().into() });
         }
         changes
     }

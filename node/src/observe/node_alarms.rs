@@ -295,7 +295,7 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: Vec<(AlarmId, bool, String)>) {
     let mut changes = alarm_changes::changes(findings, |id| {
         let alarm = context.cluster.read(|machine| machine.alarm(id))?;
-        alarm.reported().active.is_some().then(|| alarm.text.clone())
+        alarm.reported().active.is_some().then(|| alarm.text.to_string())
     });
     // The next check reports the rest.
     changes.truncate(SYSTEM_REPORTS_MAX);

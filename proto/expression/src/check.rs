@@ -4,11 +4,10 @@ use crate::error::ExpressionError;
 use crate::node::{Comparison, Function, Node, NodeKind, Operator};
 use crate::parse::FunctionSet;
 use crate::unit::{Mismatch, Unit};
+use labkeeper_model::message::Argument;
 use labkeeper_model::site::Labels;
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Message, Name, TagPath, msg};
 use std::fmt;
-
-pub(crate) const REMOVE_UNIT: &str = "remove the unit with number(x, UNIT)";
 
 /// Resolves the names that an expression can use.
 pub trait Scope {
@@ -40,22 +39,28 @@ pub enum Type {
 
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for Type {
+    fn to_message(&self) -> Message {
         match self {
-            Self::Bool => f.write_str("true or false"),
-            Self::Number(unit) if unit.is_any() => f.write_str("a number"),
-            Self::Number(unit) => write!(f, "a number in {unit}"),
-            Self::Text => f.write_str("a text"),
+            Self::Bool => msg!(type_bool),
+            Self::Number(unit) if unit.is_any() => msg!(type_number),
+            Self::Number(unit) => msg!(type_number_in, unit),
+            Self::Text => msg!(type_text),
         }
     }
 }
 
 impl Type {
     /// Returns the remedy for using this type where a boolean is required.
-    pub(crate) const fn remedy_for_bool(&self) -> &'static str {
+    pub(crate) fn remedy_for_bool(&self) -> Message {
         match self {
-            Self::Bool => "nothing",
-            Self::Number(_) => "compare it with something: x > 5, x != 0",
-            Self::Text => "compare it with a text: x == \"on\"",
+            Self::Bool => Message::default(),
+            Self::Number(_) => msg!(compare_number),
+            Self::Text => msg!(compare_text),
         }
     }
 }
@@ -70,11 +75,11 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
         NodeKind::Good(tag) => tag_type(node.offset, tag, scope).map(|_| Type::Bool),
         NodeKind::Age(tag) => tag_type(node.offset, tag, scope).map(|_| Type::Number(Unit::seconds())),
         NodeKind::Condition(name) => {
-            Err(ExpressionError::new(node.offset, format!("there is no condition {:?}", name.as_str()), "correct the name"))
+            Err(ExpressionError::new(node.offset, msg!(unknown_condition, format!("{:?}", name.as_str())), msg!(correct_name)))
         }
         NodeKind::Named(name, inner) => check(inner, scope).map_err(|error| ExpressionError {
             offset: node.offset,
-            message: format!("in condition {name}: {}", error.message),
+            message: msg!(in_condition, name, error.message),
             remedy: error.remedy,
         }),
         NodeKind::Not(inner) => expect_bool(inner, scope),
@@ -98,23 +103,21 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
 }
 
 fn tag_type(offset: usize, tag: &TagPath, scope: &dyn Scope) -> Result<Type, ExpressionError> {
-    let remedy = "correct its path; put spaces around - and / beside a name";
-    scope.tag(tag).ok_or_else(|| ExpressionError::new(offset, format!("there is no tag {tag}"), remedy))
+    let remedy = msg!(correct_tag_path);
+    scope.tag(tag).ok_or_else(|| ExpressionError::new(offset, msg!(unknown_expression_tag, tag), remedy))
 }
 
 fn expect_bool(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionError> {
     match check(node, scope)? {
         Type::Bool => Ok(Type::Bool),
-        other => Err(ExpressionError::new(node.offset, format!("this is {other}, where true or false is wanted"), other.remedy_for_bool())),
+        other => Err(ExpressionError::new(node.offset, msg!(bool_expected, other), other.remedy_for_bool())),
     }
 }
 
 pub(crate) fn expect_number(node: &Node, scope: &dyn Scope) -> Result<Unit, ExpressionError> {
     match check(node, scope)? {
         Type::Number(unit) => Ok(unit),
-        other => {
-            Err(ExpressionError::new(node.offset, format!("this is {other}, where a number is wanted"), "calculate with numbers only"))
-        }
+        other => Err(ExpressionError::new(node.offset, msg!(number_expected, other), msg!(calculate_with_numbers_only))),
     }
 }
 
@@ -125,8 +128,12 @@ pub(crate) fn mismatch_at(offset: usize) -> impl Fn(Mismatch) -> ExpressionError
 fn check_comparison(left: &Node, comparison: Comparison, right: &Node, scope: &dyn Scope) -> Result<Type, ExpressionError> {
     match (check(left, scope)?, check(right, scope)?) {
         (Type::Number(l), Type::Number(r)) => l.conversion_from(&r).map(|_| Type::Bool).map_err(mismatch_at(right.offset)),
-        (l, r) if l != r => Err(ExpressionError::new(right.offset, format!("{l} is compared with {r}"), "compare what is of one type")),
-        (l, _) if comparison.is_ordering() => Err(ExpressionError::new(left.offset, format!("{l} has no order"), "compare with == or !=")),
+        (l, r) if l != r => {
+            Err(ExpressionError::new(right.offset, msg!(different_types_compared, l, r), msg!(compare_values_of_same_type)))
+        }
+        (l, _) if comparison.is_ordering() => {
+            Err(ExpressionError::new(left.offset, msg!(type_has_no_order, l), msg!(compare_for_equality)))
+        }
         _ => Ok(Type::Bool),
     }
 }
@@ -143,7 +150,7 @@ fn check_chain(first: &Node, rest: &[(Operator, Node)], scope: &dyn Scope) -> Re
         }
         .map_err(|(message, remedy)| {
             let suggests_number = matches!(operator, Operator::Multiply | Operator::Divide) && scope.functions() == FunctionSet::All;
-            ExpressionError::new(operand.offset, message, if suggests_number { REMOVE_UNIT } else { remedy })
+            ExpressionError::new(operand.offset, message, if suggests_number { msg!(remove_unit) } else { remedy })
         })?;
     }
     Ok(Type::Number(unit))
@@ -155,7 +162,7 @@ fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionErr
     // `convert.rs` has given two numbers the same unit.
     let (first, second) = (check(yes, scope)?, check(no, scope)?);
     if first != second {
-        return Err(ExpressionError::new(no.offset, format!("one result is {first}, and the other is {second}"), "give both one type"));
+        return Err(ExpressionError::new(no.offset, msg!(results_have_different_types, first, second), msg!(give_both_results_same_type)));
     }
     Ok(first)
 }
@@ -164,8 +171,8 @@ fn check_unitless(function: Function, arguments: &[Node], scope: &dyn Scope) -> 
     for argument in arguments {
         let unit = expect_number(argument, scope)?;
         if !unit.is_any() {
-            let message = format!("{} needs a number without a unit, but this is in {unit}", function.as_str());
-            return Err(ExpressionError::new(argument.offset, message, REMOVE_UNIT));
+            let message = msg!(function_needs_unitless_number, function.as_str(), unit);
+            return Err(ExpressionError::new(argument.offset, message, msg!(remove_unit)));
         }
     }
     Ok(Type::Number(Unit::ANY))

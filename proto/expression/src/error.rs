@@ -1,5 +1,6 @@
 //! The error for an invalid expression, with its position and a remedy.
 
+use labkeeper_model::Message;
 use std::fmt;
 
 /// A syntax, type, unit or size error in an expression.
@@ -7,13 +8,13 @@ use std::fmt;
 pub struct ExpressionError {
     /// The position in bytes from the start of the text.
     pub offset: usize,
-    pub message: String,
-    pub remedy: String,
+    pub message: Message,
+    pub remedy: Message,
 }
 
 impl ExpressionError {
-    pub(crate) fn new(offset: usize, message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { offset, message: message.into(), remedy: remedy.into() }
+    pub(crate) fn new(offset: usize, message: Message, remedy: Message) -> Self {
+        Self { offset, message, remedy }
     }
 }
 

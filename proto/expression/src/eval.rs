@@ -107,7 +107,7 @@ fn eval_node(node: &Node, inputs: &dyn Inputs) -> Outcome {
             Ok(good(Term::Bool(is_good)))
         }
         NodeKind::Age(tag) => Ok(good(Term::Number(inputs.input(tag).map_or(f64::INFINITY, |input| seconds(input.age)), Unit::seconds()))),
-        NodeKind::Condition(name) => Err(config_error(format!("condition {name} was not put in"))),
+        NodeKind::Condition(name) => Err(config_error(format!("condition {name} was not resolved"))),
         NodeKind::Named(_, inner) => eval_node(inner, inputs),
         NodeKind::Not(inner) => eval_bool(inner, inputs).map(|(flag, quality)| Known { term: Term::Bool(!flag), quality }),
         NodeKind::Negate(inner) => {
@@ -148,7 +148,7 @@ const fn undefined(reason: String) -> Unknown {
 }
 
 fn unit_error((reason, _): Mismatch) -> Unknown {
-    config_error(reason)
+    config_error(reason.into())
 }
 
 fn seconds(age: Duration) -> f64 {
@@ -181,14 +181,14 @@ fn worse(a: Quality, b: Quality) -> Quality {
 fn eval_bool(node: &Node, inputs: &dyn Inputs) -> Result<(bool, Quality), Unknown> {
     match eval_node(node, inputs)? {
         Known { term: Term::Bool(flag), quality } => Ok((flag, quality)),
-        _ => Err(config_error("a part is not true or false where that is wanted".into())),
+        _ => Err(config_error("an operand must be true or false".into())),
     }
 }
 
 fn eval_number(node: &Node, inputs: &dyn Inputs) -> Result<(f64, Unit, Quality), Unknown> {
     match eval_node(node, inputs)? {
         Known { term: Term::Number(number, unit), quality } => Ok((number, unit, quality)),
-        _ => Err(config_error("a part is not a number where one is wanted".into())),
+        _ => Err(config_error("an operand must be a number".into())),
     }
 }
 
@@ -218,11 +218,11 @@ fn compare(left: Known, comparison: Comparison, right: Known) -> Outcome {
     let order = match (left.term, right.term) {
         (Term::Number(l, unit), Term::Number(r, other)) => {
             let conversion = unit.conversion_from(&other).map_err(unit_error)?;
-            l.partial_cmp(&conversion.apply(r)).ok_or_else(|| config_error("a number is not a number".into()))?
+            l.partial_cmp(&conversion.apply(r)).ok_or_else(|| config_error("an operand is NaN".into()))?
         }
         (Term::Bool(l), Term::Bool(r)) if !comparison.is_ordering() => l.cmp(&r),
         (Term::Text(l), Term::Text(r)) if !comparison.is_ordering() => l.cmp(&r),
-        _ => return Err(config_error("what is compared is not of one type".into())),
+        _ => return Err(config_error("the compared values have different types".into())),
     };
     Ok(Known { term: Term::Bool(satisfies(comparison, order)), quality })
 }
@@ -338,6 +338,6 @@ fn eval_window(window: &Window, inputs: &dyn Inputs) -> Outcome {
 
 fn compare_with_bound(x: &(f64, Unit, Quality), comparison: Comparison, bound: (f64, Unit, Quality)) -> Result<(bool, Quality), Unknown> {
     let conversion = x.1.conversion_from(&bound.1).map_err(unit_error)?;
-    let order = x.0.partial_cmp(&conversion.apply(bound.0)).ok_or_else(|| config_error("a number is not a number".into()))?;
+    let order = x.0.partial_cmp(&conversion.apply(bound.0)).ok_or_else(|| config_error("an operand is NaN".into()))?;
     Ok((satisfies(comparison, order), worse(x.2, bound.2)))
 }

@@ -13,7 +13,7 @@ use crate::site::SiteScope;
 use crate::unit::Unit;
 use crate::{Expression, ExpressionError, convert};
 use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
-use labkeeper_model::{BadReason, Quality, TagPath, Value};
+use labkeeper_model::{BadReason, Message, Quality, TagPath, Value, msg};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ impl Formula {
         Self::compile(tag, site, Rules::Level4).or_else(|error| {
             let Ok(formula) = Self::compile(tag, site, Rules::Level3) else { return Err(error) };
             let message = format!("this is calculated by the unit rules of version 0.3, because {}", error.message);
-            Ok(Self { warning: Some((message, error.remedy)), ..formula })
+            Ok(Self { warning: Some((message, error.remedy.into())), ..formula })
         })
     }
 
@@ -101,21 +101,21 @@ impl Formula {
             Rules::Level3 => inline(&root, &scope, rules).map(|root| (convert::weight_of(&root, &scope), root))?,
             Rules::Level4 => converter.resolve(&root).map(|result| (converter.result_weight(&result, &unit), result.node))?,
         };
-        let error = |message: String, remedy: String| Err(ExpressionError::new(0, message, remedy));
+        let error = |message: Message, remedy: Message| Err(ExpressionError::new(0, message, remedy));
         let root = match (check::check(&root, &scope)?, tag.value_type == ValueType::Bool) {
             (Type::Bool, true) => root,
-            (Type::Bool, false) => return error("the result is true or false".into(), "add type = \"bool\"".into()),
-            (Type::Text, _) => return error("the result is a text".into(), "compute a number, or true or false".into()),
-            (Type::Number(_), true) => return error("the result is a number".into(), "remove the type, or add a comparison".into()),
+            (Type::Bool, false) => return error(msg!(result_is_bool), msg!(add_type_bool)),
+            (Type::Text, _) => return error(msg!(result_is_text), msg!(compute_number_or_bool)),
+            (Type::Number(_), true) => return error(msg!(result_is_number), msg!(remove_type_or_compare)),
             (Type::Number(result), false) if unit.is_any() && !result.is_any() => {
-                return error(format!("the result is in {result}, but the tag has no unit"), format!("add unit = \"{result}\""));
+                return error(msg!(result_needs_unit, result), msg!(add_unit, result));
             }
             (Type::Number(result), false) => {
                 let conversion =
                     if rules == Rules::Level3 { result.conversion_to(&unit, weight) } else { result.si_conversion_to(&unit, weight) };
                 let conversion = conversion.map_err(|(message, _)| {
-                    let message = format!("the result cannot be converted to the tag's unit: {message}");
-                    ExpressionError::new(0, message, format!("use unit = \"{result}\", or remove the unit with number(x, UNIT)"))
+                    let message = msg!(result_not_convertible, message);
+                    ExpressionError::new(0, message, msg!(use_result_unit, result))
                 })?;
                 Node { offset: root.offset, kind: NodeKind::Convert(Box::new(root), conversion, Unit::ANY) }
             }

@@ -60,7 +60,7 @@ pub use resolve::{RESOLVED_DEPTH_MAX, RESOLVED_NODES_MAX};
 pub use site::{CHAIN_MAX, COMPUTED_TAGS_MAX, check_site, check_site_with};
 pub use unit::Unit;
 
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Name, TagPath, msg};
 use node::{Node, NodeKind};
 use std::collections::BTreeSet;
 
@@ -92,11 +92,7 @@ impl Expression {
         let resolved = Self { root: parse::parse_with(text, scope.functions(), rules)? }.resolve_with(scope, rules)?;
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),
-            other => Err(ExpressionError::new(
-                resolved.root.offset,
-                format!("it comes to {other}, not to true or false"),
-                other.remedy_for_bool(),
-            )),
+            other => Err(ExpressionError::new(resolved.root.offset, msg!(condition_is_not_bool, other), other.remedy_for_bool())),
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::formula::Window;
 use crate::table::Table;
 use crate::unit::{Conversion, Unit};
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Message, Name, TagPath, msg};
 use std::collections::BTreeSet;
 
 /// A node of the syntax tree.
@@ -169,7 +169,7 @@ impl Function {
     }
 
     /// Returns a usage hint if the function does not take `count` arguments.
-    pub(crate) const fn arity_hint(self, count: usize) -> Option<&'static str> {
+    pub(crate) fn arity_hint(self, count: usize) -> Option<Message> {
         match (self, count) {
             (Self::Abs | Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, 1)
             | (Self::Min | Self::Max, 2..)
@@ -177,20 +177,20 @@ impl Function {
             | (Self::Round | Self::Integral, 1 | 2)
             | (Self::Pow | Self::Number | Self::Atan2, 2)
             | (Self::Between | Self::If, 3) => None,
-            (Self::Abs, _) => Some("write abs(x)"),
-            (Self::Min, _) => Some("write min(x, y), with two or more"),
-            (Self::Max, _) => Some("write max(x, y), with two or more"),
-            (Self::Between, _) => Some("write between(x, low, high)"),
-            (Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, _) => Some("give it one number"),
+            (Self::Abs, _) => Some(msg!(usage_abs)),
+            (Self::Min, _) => Some(msg!(usage_min)),
+            (Self::Max, _) => Some(msg!(usage_max)),
+            (Self::Between, _) => Some(msg!(usage_between)),
+            (Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, _) => Some(msg!(usage_one_number)),
             (Self::Floor | Self::Ceil | Self::Sin | Self::Cos | Self::Tan | Self::Asin | Self::Acos | Self::Atan, _) => {
-                Some("give it one number")
+                Some(msg!(usage_one_number))
             }
-            (Self::Round, _) => Some("write round(x) or round(x, decimals)"),
-            (Self::Atan2, _) => Some("write atan2(y, x)"),
-            (Self::Integral, _) => Some("write integral(x) or integral(x, reset_condition)"),
-            (Self::Pow, _) => Some("write pow(x, exponent)"),
-            (Self::If, _) => Some("write if(condition, x, y)"),
-            (Self::Number, _) => Some("write number(x, UNIT)"),
+            (Self::Round, _) => Some(msg!(usage_round)),
+            (Self::Atan2, _) => Some(msg!(usage_atan2)),
+            (Self::Integral, _) => Some(msg!(usage_integral)),
+            (Self::Pow, _) => Some(msg!(usage_pow)),
+            (Self::If, _) => Some(msg!(usage_if)),
+            (Self::Number, _) => Some(msg!(usage_number)),
         }
     }
 }

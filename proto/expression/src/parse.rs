@@ -6,7 +6,7 @@ use crate::node::{Comparison, Function, Node, NodeKind, Operator};
 use crate::table::Table;
 use crate::token::{SpannedToken, Token, tokenize};
 use crate::unit::Unit;
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Name, TagPath, msg};
 use std::time::Duration;
 
 /// Maximum length of an expression in bytes. Other texts in the site configuration have the same limit, about one paragraph.
@@ -20,9 +20,6 @@ pub const DEPTH_MAX: usize = 20;
 
 /// Reserved words, which cannot be a unit or a name.
 const KEYWORDS: [&str; 6] = ["and", "or", "not", "true", "false", "condition"];
-
-const NOT_A_PATH: &str = "a tag is written segment/device/tag, a named condition as `condition NAME`, a text between quotes; \
-                          put spaces around - and / beside a name";
 
 /// The functions that an expression may call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,21 +56,13 @@ pub(crate) fn parse(text: &str) -> Result<Node, ExpressionError> {
 /// Parses a complete expression that may call `functions`.
 pub(crate) fn parse_with(text: &str, functions: FunctionSet, rules: Rules) -> Result<Node, ExpressionError> {
     if text.len() > TEXT_LEN_MAX {
-        return Err(ExpressionError::new(
-            0,
-            format!("{} bytes are more than {TEXT_LEN_MAX}", text.len()),
-            "split it into named conditions",
-        ));
+        return Err(ExpressionError::new(0, msg!(too_many_bytes, text.len(), TEXT_LEN_MAX), msg!(split_into_named_conditions)));
     }
     let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions, rules };
     let root = parser.or_expr()?;
     match parser.tokens.get(parser.next) {
         None => Ok(root),
-        Some(extra) => Err(ExpressionError::new(
-            extra.offset,
-            "the expression has ended before this",
-            "put and, or, a comparison or an operator between",
-        )),
+        Some(extra) => Err(ExpressionError::new(extra.offset, msg!(text_after_expression), msg!(add_operator))),
     }
 }
 
@@ -130,11 +119,7 @@ impl Parser {
         let right = self.sum()?;
         let offset = self.offset();
         if self.take_comparison().is_some() {
-            return Err(ExpressionError::new(
-                offset,
-                "a comparison has two sides",
-                "write between(x, low, high), or two comparisons with `and`",
-            ));
+            return Err(ExpressionError::new(offset, msg!(chained_comparison), msg!(use_between)));
         }
         self.node(left.offset, NodeKind::Compare(Box::new(left), comparison, Box::new(right)))
     }
@@ -184,7 +169,7 @@ impl Parser {
 
     fn primary(&mut self) -> Result<Node, ExpressionError> {
         let Some(SpannedToken { offset, token }) = self.tokens.get(self.next).cloned() else {
-            return Err(ExpressionError::new(self.end, "something is missing at the end", "complete it, or remove what stands before"));
+            return Err(ExpressionError::new(self.end, msg!(expression_is_incomplete), msg!(complete_expression)));
         };
         self.next += 1;
         match token {
@@ -199,12 +184,8 @@ impl Parser {
                 self.expect_close_paren()?;
                 Ok(inner)
             }
-            Token::Symbol(symbol) => {
-                Err(ExpressionError::new(offset, format!("{symbol:?} stands where a value should"), "put a tag, a number or a text there"))
-            }
-            Token::Bracketed(_) => {
-                Err(ExpressionError::new(offset, "a unit stands without its number", "write it behind a number: 3 [unit]"))
-            }
+            Token::Symbol(symbol) => Err(ExpressionError::new(offset, msg!(value_expected, format!("{symbol:?}")), msg!(put_value_there))),
+            Token::Bracketed(_) => Err(ExpressionError::new(offset, msg!(unit_has_no_number), msg!(put_unit_after_number))),
         }
     }
 
@@ -228,11 +209,11 @@ impl Parser {
             "false" => self.node(offset, NodeKind::Bool(false)),
             "condition" => self.condition_ref(offset),
             _ if KEYWORDS.contains(&word) => {
-                Err(ExpressionError::new(offset, format!("{word:?} stands where a value should"), "put what it joins on both sides"))
+                Err(ExpressionError::new(offset, msg!(value_expected, format!("{word:?}")), msg!(put_operand_on_each_side)))
             }
             _ => match TagPath::parse(word) {
                 Ok(path) => self.node(offset, NodeKind::Tag(path)),
-                Err(_) => Err(ExpressionError::new(offset, format!("{word:?} is not the path of a tag"), NOT_A_PATH)),
+                Err(_) => Err(ExpressionError::new(offset, msg!(invalid_tag_path, format!("{word:?}")), msg!(operand_syntax))),
             },
         }
     }
@@ -243,7 +224,7 @@ impl Parser {
             _ => None,
         };
         let Some(name) = name else {
-            return Err(ExpressionError::new(offset, "the condition's name is missing", "write `condition NAME`"));
+            return Err(ExpressionError::new(offset, msg!(condition_name_is_missing), msg!(usage_condition)));
         };
         self.next += 1;
         self.node(offset, NodeKind::Condition(name))
@@ -268,14 +249,13 @@ impl Parser {
         let function = Function::parse(word).or_else(|| Function::parse_level_4(word).filter(|_| is_level_4));
         let Some(function) = function.filter(|function| function.is_basic() || !is_basic) else {
             let remedy = if is_basic {
-                "use abs, min, max, between, good or age"
+                msg!(basic_functions)
             } else if is_level_4 {
-                "use abs, min, max, between, good, age, sqrt, exp, ln, log10, pow, round, floor, ceil, sin, cos, tan, asin, acos, atan, \
-                 atan2, if, number, table, mean, rate, counter_rate, window_min, window_max or integral"
+                msg!(level_4_functions)
             } else {
-                "use abs, min, max, between, good, age, sqrt, exp, ln, log10, pow, if, number, table, mean or rate"
+                msg!(level_3_functions)
             };
-            return Err(ExpressionError::new(offset, format!("there is no function {word:?}"), remedy));
+            return Err(ExpressionError::new(offset, msg!(unknown_function, format!("{word:?}")), remedy));
         };
         let mut arguments = vec![self.nested(Self::or_expr)?];
         while self.take(&[","]).is_some() {
@@ -283,7 +263,7 @@ impl Parser {
         }
         self.expect_close_paren()?;
         if let Some(remedy) = function.arity_hint(arguments.len()) {
-            return Err(ExpressionError::new(offset, format!("{} does not take {} values", function.as_str(), arguments.len()), remedy));
+            return Err(ExpressionError::new(offset, msg!(wrong_argument_count, function.as_str(), arguments.len()), remedy));
         }
         self.node(offset, NodeKind::Call(function, arguments))
     }
@@ -293,7 +273,7 @@ impl Parser {
         let offset = self.offset();
         let unit = self.unit();
         if unit.is_any() {
-            return Err(ExpressionError::new(offset, "a unit is missing", "write it like number(x, mbar) or number(x, [1/min])"));
+            return Err(ExpressionError::new(offset, msg!(unit_is_missing), msg!(example_number_call)));
         }
         self.node(offset, NodeKind::Number(1.0, unit))
     }
@@ -311,7 +291,7 @@ impl Parser {
         let x = self.nested(Self::or_expr)?;
         let mut constants = Vec::new();
         while self.take(&[","]).is_some() {
-            let error = ExpressionError::new(self.offset(), "the points of a table must be constants", "write a number there");
+            let error = ExpressionError::new(self.offset(), msg!(points_of_table_must_be_constants), msg!(write_number_there));
             constants.push(self.constant().ok_or(error)?);
         }
         self.expect_close_paren()?;
@@ -322,11 +302,11 @@ impl Parser {
     /// Parses the arguments of a window. The first must be a tag, because a new owner refills the window from that tag's history.
     fn window(&mut self, offset: usize, word: &str, statistic: Statistic) -> Result<Node, ExpressionError> {
         if self.functions != FunctionSet::All {
-            return Err(ExpressionError::new(offset, format!("only a computed tag can use {word}"), "define one, and use that tag here"));
+            return Err(ExpressionError::new(offset, msg!(only_in_computed_tag, word), msg!(define_computed_tag)));
         }
         let NodeKind::Tag(tag) = self.nested(Self::or_expr)?.kind else {
-            let message = format!("the first argument of {word} must be a tag");
-            return Err(ExpressionError::new(offset, message, "make the calculation a computed tag, and use that tag here"));
+            let message = msg!(first_argument_must_be_tag, word);
+            return Err(ExpressionError::new(offset, message, msg!(move_to_computed_tag)));
         };
         let comma = self.take(&[","]);
         let length_offset = self.offset();
@@ -335,8 +315,8 @@ impl Parser {
             .and_then(|(number, unit)| Duration::try_from_secs_f64(number * unit.seconds_per_unit()?).ok())
             .filter(|length| (WINDOW_MIN..=WINDOW_MAX).contains(length));
         let Some(length) = length else {
-            let remedy = format!("write it like {word}({tag}, 5 min)");
-            return Err(ExpressionError::new(length_offset, "the window must be a time from 1 s to 24 h", remedy));
+            let remedy = msg!(example_window, word, tag);
+            return Err(ExpressionError::new(length_offset, msg!(window_out_of_range), remedy));
         };
         self.expect_close_paren()?;
         self.node(offset, NodeKind::Window(Window { statistic, tag, length }))
@@ -349,7 +329,7 @@ impl Parser {
             _ => None,
         };
         let Some(tag) = tag else {
-            return Err(ExpressionError::new(self.offset(), format!("{word} is about a tag"), format!("write {word}(segment/device/tag)")));
+            return Err(ExpressionError::new(self.offset(), msg!(function_needs_tag, word), msg!(usage_tag_function, word)));
         };
         self.next += 1;
         self.expect_close_paren()?;
@@ -358,17 +338,15 @@ impl Parser {
 
     fn expect_close_paren(&mut self) -> Result<(), ExpressionError> {
         let offset = self.offset();
-        self.take(&[")"]).map(|_| ()).ok_or_else(|| ExpressionError::new(offset, "a closing parenthesis is missing", "put ) there"))
+        self.take(&[")"])
+            .map(|_| ())
+            .ok_or_else(|| ExpressionError::new(offset, msg!(closing_parenthesis_is_missing), msg!(add_closing_parenthesis)))
     }
 
     fn nested(&mut self, inner: fn(&mut Self) -> Result<Node, ExpressionError>) -> Result<Node, ExpressionError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(ExpressionError::new(
-                self.offset(),
-                format!("nested more than {DEPTH_MAX} deep"),
-                "split it into named conditions",
-            ));
+            return Err(ExpressionError::new(self.offset(), msg!(nested_too_deep, DEPTH_MAX), msg!(split_into_named_conditions)));
         }
         let node = inner(self);
         self.depth -= 1;
@@ -378,7 +356,7 @@ impl Parser {
     fn node(&mut self, offset: usize, kind: NodeKind) -> Result<Node, ExpressionError> {
         self.nodes += 1;
         if self.nodes > NODES_MAX {
-            return Err(ExpressionError::new(offset, format!("more than {NODES_MAX} parts"), "split it into named conditions"));
+            return Err(ExpressionError::new(offset, msg!(too_many_parts, NODES_MAX), msg!(split_into_named_conditions)));
         }
         Ok(Node { offset, kind })
     }

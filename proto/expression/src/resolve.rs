@@ -7,7 +7,7 @@ use crate::error::ExpressionError;
 use crate::node::{Node, NodeKind};
 use crate::parse::{self, NODES_MAX, Rules};
 use crate::unit::Unit;
-use labkeeper_model::{Name, Value};
+use labkeeper_model::{Name, Value, msg};
 
 /// Maximum number of syntax nodes after inlining. It equals five expressions of maximum size, which keeps an evaluation below a
 /// millisecond.
@@ -68,9 +68,8 @@ impl Resolver<'_> {
         let (NodeKind::Text(label), NodeKind::Tag(tag)) = (&side.kind, &opposite.kind) else { return self.resolve_boxed(side) };
         let Some(labels) = self.scope.labels(tag) else { return self.resolve_boxed(side) };
         let code = labels.code(label).and_then(|code| Value::I64(code).as_f64());
-        let code = code.ok_or_else(|| {
-            ExpressionError::new(side.offset, format!("{tag} has no label {label:?}"), "write one of its labels, or the code")
-        })?;
+        let code = code
+            .ok_or_else(|| ExpressionError::new(side.offset, msg!(unknown_label, tag, format!("{label:?}")), msg!(write_label_or_code)))?;
         Ok(Box::new(Node { offset: side.offset, kind: NodeKind::Number(code, Unit::ANY) }))
     }
 
@@ -81,26 +80,17 @@ impl Resolver<'_> {
     fn inline_condition(&mut self, offset: usize, name: &Name) -> Result<Node, ExpressionError> {
         if let Some(start) = self.path.iter().position(|earlier| earlier == name) {
             let cycle: Vec<&str> = self.path[start..].iter().chain([name]).map(Name::as_str).collect();
-            return Err(ExpressionError::new(
-                offset,
-                format!("conditions refer to each other in a circle: {}", cycle.join(" -> ")),
-                "break the circle",
-            ));
+            return Err(ExpressionError::new(offset, msg!(condition_cycle, cycle.join(" -> ")), msg!(break_cycle)));
         }
         if self.path.len() >= RESOLVED_DEPTH_MAX {
-            let message = format!("more than {RESOLVED_DEPTH_MAX} conditions refer to each other in a row");
-            return Err(ExpressionError::new(offset, message, "write some of them out"));
+            let message = msg!(condition_chain_too_long, RESOLVED_DEPTH_MAX);
+            return Err(ExpressionError::new(offset, message, msg!(inline_conditions)));
         }
         let Some(text) = self.scope.condition(name) else {
-            return Err(ExpressionError::new(
-                offset,
-                format!("there is no condition {:?}", name.as_str()),
-                "declare it under [conditions] or correct the name",
-            ));
+            return Err(ExpressionError::new(offset, msg!(unknown_condition, format!("{:?}", name.as_str())), msg!(declare_condition)));
         };
         // An error inside the condition is reported at the position of the reference to it.
-        let in_condition =
-            |error: ExpressionError| ExpressionError::new(offset, format!("in condition {name}: {}", error.message), error.remedy);
+        let in_condition = |error: ExpressionError| ExpressionError::new(offset, msg!(in_condition, name, error.message), error.remedy);
         let root = parse::parse_with(text, self.scope.functions(), self.rules).map_err(in_condition)?;
         self.count_nodes(&root, offset)?;
         self.path.push(name.clone());
@@ -114,10 +104,6 @@ impl Resolver<'_> {
         if self.nodes <= RESOLVED_NODES_MAX {
             return Ok(());
         }
-        Err(ExpressionError::new(
-            offset,
-            format!("more than {RESOLVED_NODES_MAX} parts with its conditions put in"),
-            "use fewer or smaller conditions",
-        ))
+        Err(ExpressionError::new(offset, msg!(too_many_parts_with_conditions, RESOLVED_NODES_MAX), msg!(use_fewer_or_smaller_conditions)))
     }
 }

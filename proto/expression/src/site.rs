@@ -4,7 +4,7 @@ use crate::check::{Scope, Type};
 use crate::unit::Unit;
 use crate::{Expression, ExpressionError, Formula, FunctionSet, Rules};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Labels, Problem, Severity, SiteSpec, TagSpec, ValueType};
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Message, Name, TagPath, msg};
 use std::collections::BTreeMap;
 
 /// Maximum number of computed tags in a site. It is ten times the design target, and bounds the time that validation takes.
@@ -104,8 +104,8 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) ->
 fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
     let computed: Vec<_> = site.computed_tags().collect();
     if computed.len() > COMPUTED_TAGS_MAX {
-        let message = format!("{} computed tags are more than {COMPUTED_TAGS_MAX}", computed.len());
-        return vec![Problem { severity: Severity::Error, path: vec!["devices".into()], message, remedy: "remove some of them".into() }];
+        let message = msg!(too_many_computed_tags, computed.len(), COMPUTED_TAGS_MAX);
+        return vec![Problem { severity: Severity::Error, path: vec!["devices".into()], message, remedy: msg!(remove_some_of_them) }];
     }
     let mut problems = Vec::new();
     let mut formulas = BTreeMap::new();
@@ -130,22 +130,22 @@ fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
 fn check_inputs(site: &SiteSpec, (path, device, tag): (&TagPath, &DeviceSpec, &TagSpec), formula: &Formula) -> Option<Problem> {
     let is_write_only = |input: &&TagPath| site.tag(input).is_some_and(|(_, spec)| !spec.access.is_readable());
     if let Some(input) = formula.tags().iter().find(is_write_only) {
-        return Some(formula_problem(path, format!("{input} is write-only, so it has no value"), "use a readable tag"));
+        return Some(formula_problem(path, msg!(input_is_write_only, input), msg!(use_readable_tag)));
     }
     if formula.is_integral() && (tag.on_request || tag.record.is_none_or(|record| record.deadband != 0.0)) {
-        let message = "an integral continues from its own history, so it must be polled and every change must be recorded";
-        return Some(formula_problem(path, message.into(), "remove poll = false, record = false and record.deadband from this tag"));
+        let message = msg!(integral_needs_history);
+        return Some(formula_problem(path, message, msg!(record_integral)));
     }
     formula.windows().iter().find_map(|window| {
         let (input_device, input) = site.tag(&window.tag)?;
         if tag.on_request || input.on_request {
-            let message = format!("a window needs regular readings, but this tag or {} has poll = false", window.tag);
-            return Some(formula_problem(path, message, "poll both tags"));
+            let message = msg!(window_needs_polling, window.tag);
+            return Some(formula_problem(path, message, msg!(poll_both_tags)));
         }
         let poll = device.poll_interval(tag).max(input_device.poll_interval(input));
         (window.length < poll.saturating_mul(2)).then(|| {
-            let message = format!("the window of {:?} over {} is shorter than two polls of {poll:?}", window.length, window.tag);
-            formula_problem(path, message, "choose a longer window, or poll this tag and its input more often")
+            let message = msg!(window_too_short, window.length, window.tag, poll);
+            formula_problem(path, message, msg!(choose_longer_window))
         })
     })
 }
@@ -165,13 +165,13 @@ impl<'a> Chains<'a> {
         let Some(formula) = formulas.get(tag) else { return Ok(0) };
         if self.path.contains(&tag) {
             let cycle: Vec<&str> = self.path.iter().copied().skip_while(|other| *other != tag).chain([tag]).map(TagPath::as_str).collect();
-            let message = format!("computed tags depend on each other in a cycle: {}", cycle.join(" -> "));
-            return Err(formula_problem(tag, message, "remove one of these references"));
+            let message = msg!(computed_tag_cycle, cycle.join(" -> "));
+            return Err(formula_problem(tag, message, msg!(remove_one_of_these_references)));
         }
         let known = self.lengths.get(tag).copied();
         if self.path.len() + known.unwrap_or(1) > CHAIN_MAX {
-            let message = format!("the tag is part of a cycle, or of a chain of more than {CHAIN_MAX} computed tags");
-            return Err(formula_problem(tag, message, "combine some of their expressions"));
+            let message = msg!(computed_chain_too_long, CHAIN_MAX);
+            return Err(formula_problem(tag, message, msg!(combine_some_of_their_expressions)));
         }
         if let Some(length) = known {
             return Ok(length);
@@ -187,9 +187,9 @@ impl<'a> Chains<'a> {
     }
 }
 
-fn formula_problem(tag: &TagPath, message: String, remedy: &str) -> Problem {
+fn formula_problem(tag: &TagPath, message: Message, remedy: Message) -> Problem {
     let path = ["devices", tag.device(), "tags", tag.tag(), "expr"].map(str::to_owned).to_vec();
-    Problem { severity: Severity::Error, path, message, remedy: remedy.to_owned() }
+    Problem { severity: Severity::Error, path, message, remedy }
 }
 
 /// Returns the expressions of an alarm, each with its configuration key.
@@ -204,6 +204,10 @@ fn expressions(alarm: &AlarmSpec) -> impl Iterator<Item = (&'static str, &str)> 
 fn problem(path: &[&str], text: &str, error: ExpressionError) -> Problem {
     // Quote enough text from the error's position to identify the place.
     let excerpt: String = text.get(error.offset..).unwrap_or_default().chars().take(24).collect();
-    let message = if excerpt.is_empty() { format!("{}, at the end", error.message) } else { format!("{}, at {excerpt:?}", error.message) };
+    let message = if excerpt.is_empty() {
+        msg!(at_end_of_expression, error.message)
+    } else {
+        msg!(at_excerpt, error.message, format!("{excerpt:?}"))
+    };
     Problem { severity: Severity::Error, path: path.iter().map(|key| (*key).to_owned()).collect(), message, remedy: error.remedy }
 }

@@ -1,6 +1,7 @@
 //! A calibration table with linear interpolation. It never extrapolates.
 
 use crate::unit::Unit;
+use labkeeper_model::{Message, msg};
 
 /// The points of a `table` call.
 #[derive(Clone, Debug, PartialEq)]
@@ -13,10 +14,10 @@ pub(crate) struct Table {
 
 impl Table {
     /// Creates a table from the constants `x1, y1, x2, y2, ...`. An error is a message and a remedy.
-    pub(crate) fn new(constants: &[(f64, Unit)]) -> Result<Self, (&'static str, &'static str)> {
+    pub(crate) fn new(constants: &[(f64, Unit)]) -> Result<Self, (Message, Message)> {
         let (pairs, rest) = constants.as_chunks::<2>();
         if pairs.len() < 2 || !rest.is_empty() {
-            return Err(("a table needs two or more pairs of numbers", "write table(x, x1, y1, x2, y2, ...)"));
+            return Err((msg!(table_needs_pairs), msg!(usage_table)));
         }
         let x_unit = column_unit(pairs.iter().map(|[x, _]| &x.1))?;
         let y_unit = column_unit(pairs.iter().map(|[_, y]| &y.1))?;
@@ -26,7 +27,7 @@ impl Table {
             points.reverse();
         }
         if !is_increasing(&points) {
-            return Err(("the x values of a table must strictly increase or strictly decrease", "sort the pairs, and remove duplicates"));
+            return Err((msg!(table_not_monotonic), msg!(sort_pairs)));
         }
         Ok(Self { points, x_unit, y_unit })
     }
@@ -44,12 +45,8 @@ impl Table {
 }
 
 /// Returns the unit of one column. A number without a unit has the unit of the others.
-fn column_unit<'a>(units: impl Iterator<Item = &'a Unit>) -> Result<Unit, (&'static str, &'static str)> {
+fn column_unit<'a>(units: impl Iterator<Item = &'a Unit>) -> Result<Unit, (Message, Message)> {
     let mut given = units.filter(|unit| !unit.is_any());
     let Some(first) = given.next() else { return Ok(Unit::ANY) };
-    if given.all(|unit| unit == first) {
-        Ok(first.clone())
-    } else {
-        Err(("a column of the table has two different units", "use one unit for all x values, and one for all y values"))
-    }
+    if given.all(|unit| unit == first) { Ok(first.clone()) } else { Err((msg!(table_column_units_differ), msg!(use_one_unit_per_column))) }
 }

@@ -2,6 +2,7 @@
 //! need spaces around them next to a name.
 
 use crate::error::ExpressionError;
+use labkeeper_model::{Message, msg};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
@@ -44,14 +45,14 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<SpannedToken>, ExpressionError>
     Ok(result)
 }
 
-type ScanResult = Result<(Token, usize), (String, &'static str)>;
+type ScanResult = Result<(Token, usize), (Message, Message)>;
 
 fn next_token(rest: &str, first: char) -> ScanResult {
     if matches!(first, '"' | '\'') {
-        return delimited(rest, first, "end the text with the quote that it begins with", |text| Token::Text(text.to_owned()));
+        return delimited(rest, first, msg!(close_quote), |text| Token::Text(text.to_owned()));
     }
     if first == '[' {
-        return delimited(rest, ']', "end the unit with ]", |unit| Token::Bracketed(unit.trim().to_owned()));
+        return delimited(rest, ']', msg!(close_bracket), |unit| Token::Bracketed(unit.trim().to_owned()));
     }
     if first.is_ascii_digit() && !is_path(word(rest)) {
         return number(rest);
@@ -63,15 +64,15 @@ fn next_token(rest: &str, first: char) -> ScanResult {
     match SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
         Some(&"%") => Ok((Token::Word("%".into()), 1)),
         Some(symbol) => Ok((Token::Symbol(symbol), symbol.len())),
-        None => Err((format!("{first:?} has no meaning here"), "remove it, or put a text between quotes and a unit between brackets")),
+        None => Err((msg!(unexpected_character, format!("{first:?}")), msg!(remove_or_quote_character))),
     }
 }
 
 /// Scans the text between the opening delimiter and `end`.
-fn delimited(rest: &str, end: char, remedy: &'static str, token: impl Fn(&str) -> Token) -> ScanResult {
+fn delimited(rest: &str, end: char, remedy: Message, token: impl Fn(&str) -> Token) -> ScanResult {
     // Quotes and brackets are one byte long.
     let inner = rest.get(1..).unwrap_or_default();
-    let len = inner.find(end).ok_or_else(|| ("it has no end".to_owned(), remedy))?;
+    let len = inner.find(end).ok_or_else(|| (msg!(not_terminated), remedy))?;
     Ok((token(inner.get(..len).unwrap_or_default()), len + 2))
 }
 
@@ -106,7 +107,7 @@ fn number(rest: &str) -> ScanResult {
     let text = &rest[..len];
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok((Token::Number(number), len)),
-        _ => Err((format!("{text} is not a number that a value can have"), "write a finite number")),
+        _ => Err((msg!(number_not_representable, text), msg!(write_finite_number))),
     }
 }
 

@@ -9,6 +9,7 @@
 //! result of `rate` converts to any unit that is written as a unit per time, such as `K/min`.
 
 use crate::si::{SiUnit, split_prefix};
+use labkeeper_model::{Message, msg, text_arguments};
 use std::fmt;
 
 /// The unit of a number.
@@ -178,7 +179,7 @@ impl Conversion {
 }
 
 /// The message and the remedy for two incompatible units.
-pub(crate) type Mismatch = (String, &'static str);
+pub(crate) type Mismatch = (Message, Message);
 
 impl Unit {
     /// No unit.
@@ -326,10 +327,7 @@ impl Unit {
                 match weight {
                     _ if from.offset == to.offset => Ok(Conversion::scale(from, to)),
                     Some(weight) => Ok(Conversion { from: (from.scale, from.offset * weight), to: (to.scale, to.offset * weight) }),
-                    None => Err((
-                        format!("a value in {self} that may be a temperature or a temperature difference has no single value in {target}"),
-                        "use one unit throughout, or write constants without a unit",
-                    )),
+                    None => Err((msg!(ambiguous_temperature_value, self, target), msg!(use_one_unit_throughout))),
                 }
             }
             _ => target.conversion_from(self).or_else(|mismatch| target.rate_conversion_from(self).ok_or(mismatch)),
@@ -359,7 +357,7 @@ impl Unit {
                     Ok(Conversion { from: (right.scale, right.offset), to: (left.scale, left.offset) })
                 }
             }
-            _ => Err((format!("{self} and {right} do not go together"), "compare and add what has the same dimension")),
+            _ => Err((msg!(incompatible_units, self, right), msg!(use_same_dimension))),
         }
     }
 
@@ -386,7 +384,7 @@ impl Unit {
         match (&self.0, &right.0) {
             (_, UnitKind::Any) => Ok(self.clone()),
             (UnitKind::Any, _) => Ok(right.clone()),
-            _ => Err((format!("{self} times {right} is a unit that there is no name for"), "multiply with a number that has no unit")),
+            _ => Err((msg!(unsupported_product, self, right), msg!(multiply_by_unitless_number))),
         }
     }
 
@@ -397,11 +395,9 @@ impl Unit {
             (UnitKind::Known { row, is_difference: left_is_delta }, UnitKind::Known { is_difference: right_is_delta, .. })
                 if row.dimension == Dimension::Temperature && !(*left_is_delta && *right_is_delta) =>
             {
-                Err(("a ratio of temperatures depends on where their unit begins".into(), "divide differences of temperatures"))
+                Err((msg!(temperature_ratio), msg!(divide_differences_of_temperatures)))
             }
-            (UnitKind::Any, _) => {
-                Err((format!("a number by {right} is a unit that there is no name for"), "divide by a number that has no unit"))
-            }
+            (UnitKind::Any, _) => Err((msg!(unsupported_quotient, right), msg!(divide_by_unitless_number))),
             _ => Ok((Self::ANY, self.conversion_from(right)?)),
         }
     }
@@ -409,8 +405,10 @@ impl Unit {
 
 fn ambiguous_temperature(left: &Row, right: &Row) -> Mismatch {
     let [left, right] = [left, right].map(|row| row.names.first().copied().unwrap_or_default());
-    (format!("sums and differences of temperatures in {left} and in {right} begin at different zeros"), "write all of them in one unit")
+    (msg!(temperature_zeros_differ, left, right), msg!(write_in_one_unit))
 }
+
+text_arguments!(Unit);
 
 impl fmt::Display for Unit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

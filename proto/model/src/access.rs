@@ -132,14 +132,16 @@ impl Grant {
         let role = Role::ALL.into_iter().find(|role| role.as_str() == name).map(GrantKind::Role);
         let permission = Permission::ALL.into_iter().find(|permission| permission.as_str() == name).map(GrantKind::Permission);
         let kind = role.or(permission).ok_or_else(|| {
-            format!("{name:?} is no role (viewer, operator, engineer, admin) and no right (view, acknowledge, operate, configure)")
+            format!(
+                "{name:?} is neither a role (viewer, operator, engineer, admin) nor a permission (view, acknowledge, operate, configure)"
+            )
         })?;
         if target == "site" {
             return Ok(Self { kind, scope: None });
         }
-        let scope = Scope::parse(target).ok_or_else(|| format!("{target:?} is none of site, segment/NAME, device/NAME and group/NAME"))?;
+        let scope = Scope::parse(target).ok_or_else(|| format!("{target:?} is not site, segment/NAME, device/NAME or group/NAME"))?;
         if matches!(kind, GrantKind::Role(Role::Viewer | Role::Admin) | GrantKind::Permission(Permission::View)) {
-            return Err(format!("{name} is always of the whole site: leave @{scope} out"));
+            return Err(format!("{name} always applies to the whole site: leave @{scope} out"));
         }
         Ok(Self { kind, scope: Some(scope) })
     }

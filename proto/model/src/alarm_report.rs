@@ -1,6 +1,6 @@
 //! The report that a device's owner sends about an alarm's condition. Alarm detection, the log and the alarm state machine share this type.
 
-use crate::Value;
+use crate::{Message, Value};
 
 /// A report about an alarm's condition. Reports are idempotent.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,7 +18,7 @@ pub enum AlarmReport {
         value: Option<Value>,
     },
     /// The condition cannot be evaluated. The alarm keeps its previous state.
-    Bad { cause: String },
+    Bad { cause: Message },
     /// The condition can be evaluated again.
     Good,
     /// Whether the alarm's suppression condition is true (suppressed by design).

@@ -6,8 +6,9 @@
 //! Clients choose selectors, so the cost of a match must not depend on the selector. Parsing leaves at most seven parts, and each part is
 //! compared with a name in one pass over that name.
 
-use crate::TagPath;
+use crate::message::Argument;
 use crate::name::NAME_LEN_MAX;
+use crate::{Message, TagPath, msg};
 use std::fmt;
 
 /// A parsed glob over tag paths.
@@ -54,10 +55,16 @@ pub const SELECTOR_LEN_MAX: usize = 256;
 
 impl fmt::Display for SelectorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for SelectorError {
+    fn to_message(&self) -> Message {
         match self {
-            Self::EmptyPart => write!(f, "a selector needs something between its slashes, as in cryo/*/temperature"),
-            Self::TooLong => write!(f, "a selector has at most {SELECTOR_LEN_MAX} characters"),
-            Self::BadCharacter(c) => write!(f, "a selector has only letters, digits, '_', '-', '.', '/', '*' and '?'; found {c:?}"),
+            Self::EmptyPart => msg!(selector_part_empty),
+            Self::TooLong => msg!(selector_too_long, SELECTOR_LEN_MAX),
+            Self::BadCharacter(c) => msg!(selector_character_invalid, format!("{c:?}")),
         }
     }
 }

@@ -2,13 +2,19 @@
 
 use super::ConvertError;
 use crate::v1;
-use labkeeper_model::ErrorCode;
 use labkeeper_model::site::{Problem, Severity};
+use labkeeper_model::{ErrorCode, Message};
 
 /// Returns an error message for clients, including the remedy of its code.
 #[must_use]
 pub fn error(code: ErrorCode, message: impl Into<String>) -> v1::Error {
     v1::Error { code: code.to_string(), message: message.into(), remedy: code.remedy().to_owned() }
+}
+
+impl From<&(ErrorCode, Message)> for v1::Error {
+    fn from((code, message): &(ErrorCode, Message)) -> Self {
+        error(*code, message.as_str())
+    }
 }
 
 impl From<&(ErrorCode, String)> for v1::Error {
@@ -32,8 +38,8 @@ impl From<&Problem> for v1::SiteProblem {
         Self {
             is_error: problem.severity == Severity::Error,
             path: problem.path.clone(),
-            what: problem.message.clone(),
-            remedy: problem.remedy.clone(),
+            what: problem.message.to_string(),
+            remedy: problem.remedy.to_string(),
         }
     }
 }
@@ -41,6 +47,6 @@ impl From<&Problem> for v1::SiteProblem {
 impl From<v1::SiteProblem> for Problem {
     fn from(problem: v1::SiteProblem) -> Self {
         let severity = if problem.is_error { Severity::Error } else { Severity::Warning };
-        Self { severity, path: problem.path, message: problem.what, remedy: problem.remedy }
+        Self { severity, path: problem.path, message: problem.what.into(), remedy: problem.remedy.into() }
     }
 }

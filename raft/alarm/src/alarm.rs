@@ -2,7 +2,7 @@
 
 use crate::{Chatter, Overrides, Rules, State};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{Timestamp, Value};
+use labkeeper_model::{Message, Timestamp, Value};
 
 /// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older comments remain in the journal.
 pub const COMMENTS_MAX: usize = 5;
@@ -31,7 +31,7 @@ pub struct Alarm {
     /// The value from the latest report that had one.
     pub value: Option<Value>,
     /// The text of an alarm that the state machine raises itself. It is empty for an alarm that a segment's owner reports.
-    pub text: String,
+    pub text: Message,
     /// The latest comments, oldest first.
     pub comments: Vec<Comment>,
     /// Tracks how often the alarm is raised and cleared.
@@ -103,7 +103,7 @@ pub enum Quality {
     #[default]
     Good,
     /// The inputs cannot be trusted. The condition keeps its last state.
-    Bad { cause: String, since: Timestamp },
+    Bad { cause: Message, since: Timestamp },
 }
 
 /// An operator's comment on an alarm.

@@ -1,7 +1,8 @@
 //! The events that can change an alarm, their results, and the reasons for refusing an operator's action.
 
 use crate::State;
-use labkeeper_model::{AlarmReport, Timestamp};
+use labkeeper_model::message::Argument;
+use labkeeper_model::{AlarmReport, Message, Timestamp, msg};
 use std::fmt;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 pub struct Attribution {
     pub actor: String,
     /// The reason or the comment.
-    pub text: String,
+    pub text: Message,
 }
 
 /// An event that may change an alarm.
@@ -169,17 +170,23 @@ pub enum Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for Refusal {
+    fn to_message(&self) -> Message {
         match self {
-            Self::StaleOccurrence { current: 0 } => write!(f, "it has never occurred"),
-            Self::StaleOccurrence { current } => write!(f, "its present occurrence is {current}"),
-            Self::CommentNeeded => write!(f, "an acknowledgement needs a comment"),
-            Self::ReasonNeeded => write!(f, "a reason is needed"),
-            Self::NotShelvable => write!(f, "its class does not allow it to be shelved"),
-            Self::ShelfTooLong { max } => write!(f, "a shelf ends in the future, within {} s at most", max.as_secs()),
-            Self::Overridden { state } => write!(f, "it is {state} already"),
-            Self::ResetWhileActive => write!(f, "its condition lasts"),
-            Self::ResetUnacknowledged => write!(f, "nobody has acknowledged it"),
-            Self::SecondPersonNeeded => write!(f, "another person must agree"),
+            Self::StaleOccurrence { current: 0 } => msg!(alarm_never_occurred),
+            Self::StaleOccurrence { current } => msg!(alarm_has_other_occurrence, current),
+            Self::CommentNeeded => msg!(acknowledgement_needs_comment),
+            Self::ReasonNeeded => msg!(reason_needed),
+            Self::NotShelvable => msg!(alarm_not_shelvable),
+            Self::ShelfTooLong { max } => msg!(shelving_too_long, max.as_secs()),
+            Self::Overridden { state } => msg!(alarm_already_overridden, state),
+            Self::ResetWhileActive => msg!(alarm_still_active),
+            Self::ResetUnacknowledged => msg!(alarm_not_acknowledged),
+            Self::SecondPersonNeeded => msg!(second_user_needed),
         }
     }
 }

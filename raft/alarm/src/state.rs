@@ -1,6 +1,7 @@
 //! The single state that is shown for an alarm, derived from its stored fields.
 
 use crate::{Ack, Alarm};
+use labkeeper_model::text_arguments;
 use std::fmt;
 
 /// The state of an alarm: the first variant that applies.
@@ -79,6 +80,8 @@ impl State {
         Self::TABLE.iter().find(|row| row.1 == name).map(|row| row.0)
     }
 }
+
+text_arguments!(State);
 
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,7 +2,7 @@
 
 use labkeeper_machine::AuditEntry;
 use labkeeper_machine::chain::Hash;
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{ErrorCode, Message, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id};
 use labkeeper_proto::v1;
 
@@ -16,7 +16,8 @@ pub fn to_wire(entry: &AuditEntry) -> v1::AuditRecord {
         actor: entry.actor.clone(),
         action: entry.action.clone(),
         target: entry.target.clone(),
-        detail: entry.detail.clone(),
+        detail: entry.detail.as_stored().to_owned(),
+        detail_has_id: entry.detail.has_id(),
         reason: entry.reason.clone(),
         command_id: entry.command_id.map_or_else(Vec::new, |id| id.0.to_vec()),
         error_code: entry.refused.map_or(0, |code| code.number().into()),
@@ -49,7 +50,7 @@ pub fn from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> {
         actor: record.actor,
         action: record.action,
         target: record.target,
-        detail: record.detail,
+        detail: Message::from_stored(record.detail, record.detail_has_id),
         reason: record.reason,
         command_id: (!record.command_id.is_empty()).then(|| command_id("audit.command_id", &record.command_id)).transpose()?,
         refused: (record.error_code != 0).then(|| error_code("audit.error_code", record.error_code)).transpose()?,

@@ -18,7 +18,7 @@ use crate::access::AccessOp;
 use crate::commands::control_lock::ControlOp;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::request::{ClientRequest, Operation};
-use labkeeper_model::{CommandId, ErrorCode};
+use labkeeper_model::{CommandId, ErrorCode, msg};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -88,12 +88,12 @@ impl Machine {
     pub(crate) fn execute_once(&mut self, mut request: ClientRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         let Some(id) = request.origin.id.take() else { return self.execute(request, effects) };
         if !accepts_request_id(&request.operation) {
-            return Err(Rejection::new(ErrorCode::BadRequest, "only what people do that has no id of its own is done once by an id"));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(request_id_not_accepted)));
         }
         let redacted = without_secrets(request.clone());
         match self.dedup_table.get(&id) {
             Some(executed) if *executed == redacted => Ok(Reply::Done),
-            Some(_) => Err(Rejection::new(ErrorCode::CommandIdReused, format!("another deed was done under the id {id}"))),
+            Some(_) => Err(Rejection::new(ErrorCode::CommandIdReused, msg!(request_id_reused, id))),
             None => {
                 let reply = self.execute(request, effects)?;
                 self.dedup_table.insert(id, Arc::new(redacted));

@@ -7,7 +7,7 @@ mod change;
 
 pub use change::{check_name, hash};
 
-use labkeeper_model::Timestamp;
+use labkeeper_model::{Timestamp, text_arguments};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -54,6 +54,8 @@ impl DocumentKind {
         Self::ALL.into_iter().find(|kind| kind.as_str() == text)
     }
 }
+
+text_arguments!(DocumentKind);
 
 impl fmt::Display for DocumentKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -41,28 +41,22 @@ impl Invariant {
     pub const TABLE: &'static [(Self, &'static str)] = &[
         (Self::TimeForward, "the applied index never goes back, and the time only by a correction"),
         (Self::EpochGrows, "a segment's epoch grows at each change of its owner and never shrinks"),
-        (Self::OwnerReaches, "another owner than before is a node of the site that reaches the segment"),
+        (Self::OwnerReaches, "a new owner is a node of the site that reaches the segment"),
         (Self::NodesUnique, "no two nodes have the same name or instance, and no number exceeds the applied index"),
         (Self::RevisionGrows, "a setpoint's revision grows by one at each change"),
         (Self::OneOutstanding, "an outstanding command is the one that set its tag's setpoint: at most one per tag"),
-        (Self::SetpointFollows, "a setpoint has the value, revision and state of the remembered command that set it"),
+        (Self::SetpointFollows, "a setpoint has the value, revision and state of the stored command that set it"),
         (Self::LifecycleForward, "a command's states only go forward, its times never back, and it ends at most once"),
-        (Self::IndexesAgree, "what finds commands and alarms by log index, id, deadline, segment or age agrees with them"),
-        (Self::MemoryBounded, "remembered commands and deeds, audit entries, rows of the alarm journal and notices keep their bounds"),
+        (Self::IndexesAgree, "the indexes of commands and alarms by log index, id, deadline, segment and age agree with their records"),
+        (Self::MemoryBounded, "stored commands and requests, audit entries, alarm journal rows and notifications stay within their limits"),
         (Self::AuditGapless, "audit entries and rows of the alarm journal are numbered without gaps"),
         (Self::SetpointConfigured, "only declared tags have setpoints"),
         (Self::OwnerAlive, "a segment's owner has a session that is alive, the one under which the segment was granted"),
         (Self::SessionsGrow, "a session's number is larger than any before, and an ended session has an end"),
-        (
-            Self::SuccessorFits,
-            "a successor is another node than the owner, is alive, is not drained and declares that it reaches the segment",
-        ),
+        (Self::SuccessorFits, "a successor is not the owner, is alive, is not drained and declares that it reaches the segment"),
         (Self::NothingUnowned, "a segment of the site has an owner if any node that is alive and not drained declares that it reaches it"),
-        (
-            Self::RecordsConfigured,
-            "holds, drifts, quarantines, words, rests, control, interlocks, ramps, selections, alarms and notices are about what the site has",
-        ),
-        (Self::AuditChained, "each entry of the audit has the hash over itself and all before it"),
+        (Self::RecordsConfigured, "every record about a tag, device, segment, interlock, alarm or route refers to a configured one"),
+        (Self::AuditChained, "each audit entry has the hash over itself and all earlier entries"),
     ];
 
     /// Returns the number that follows `INV-`.

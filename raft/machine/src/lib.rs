@@ -94,7 +94,7 @@ pub use state::{
 };
 
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp};
+use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -199,7 +199,7 @@ impl Machine {
 
     fn dispatch(&mut self, command: LogCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         if self.site_id.is_none() && !matches!(command, LogCommand::InitializeSite { .. }) {
-            return Err(Rejection::new(ErrorCode::NotInitialised, "the site has not been founded"));
+            return Err(Rejection::new(ErrorCode::NotInitialised, msg!(not_initialized)));
         }
         match command {
             LogCommand::Request(request) => {

@@ -2,7 +2,7 @@
 
 use crate::state::TagCommand;
 use labkeeper_model::site::Problem;
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, Name, NodeId, Scope, SessionId, TagPath};
+use labkeeper_model::{AlarmId, CommandId, ErrorCode, Message, Name, NodeId, Scope, SessionId, TagPath};
 use std::fmt;
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ pub enum Reply {
 pub struct Rejection {
     pub code: ErrorCode,
     /// Describes the failure and its location.
-    pub message: String,
+    pub message: Message,
     /// The problems that were found in a site configuration.
     pub problems: Vec<Problem>,
 }
@@ -53,14 +53,14 @@ pub struct Rejection {
 impl Rejection {
     /// Creates a rejection without configuration problems.
     #[must_use]
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    pub fn new(code: ErrorCode, message: impl Into<Message>) -> Self {
         Self { code, message: message.into(), problems: vec![] }
     }
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code, self.message)
+        write!(f, "{}: {}", self.code, self.message.as_str())
     }
 }
 

@@ -8,7 +8,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{PythonLink, SiteSpec};
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,21 +185,21 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         append.check()?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "a run journal needs feature level 3"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(runs_need_level_3)));
         }
         if !is_program(&self.site, &append.device) {
-            return Err(Rejection::new(ErrorCode::UnknownScope, format!("{} is not a program of this site", append.device)));
+            return Err(Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, append.device)));
         }
         let stored_attempt = self.runs.get(&append.device).map_or(0, |run| run.attempt);
         let same_run = self.runs.get(&append.device).filter(|run| run.id == append.run);
         let is_writer = same_run.is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
         if !is_writer && stored_attempt.checked_add(1) != Some(append.attempt) {
-            let message = format!("the run journal of {} belongs to the process of attempt {stored_attempt}", append.device);
+            let message = msg!(stale_run_writer, append.device, stored_attempt);
             return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
         }
         let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
         if let Some(step) = append.step.as_ref().filter(|step| !is_full && step.number as usize > next) {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("step {} cannot be stored before step {next}", step.number)));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(step_out_of_order, step.number, next)));
         }
         let RunAppend { device, run: id, attempt, writer, code, step, end } = append;
         let now = self.time;

@@ -5,8 +5,10 @@
 //! builds, so this module implements its own quoting.
 
 use crate::reply::Rejection;
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::message::Wording;
 use labkeeper_model::site::TagSpec;
-use labkeeper_model::{ErrorCode, Timestamp, Value};
+use labkeeper_model::{ErrorCode, Message, Timestamp, Value, joined, msg};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -27,7 +29,24 @@ pub(crate) fn check_len(label: &str, text: &str, len_max: usize) -> Result<(), R
     if text.len() <= len_max {
         return Ok(());
     }
-    Err(Rejection::new(ErrorCode::BadRequest, format!("{label} has {} bytes, more than {len_max}", text.len())))
+    Err(Rejection::new(ErrorCode::BadRequest, msg!(text_too_long, label, text.len(), len_max)))
+}
+
+/// Returns a message as the state stores it at a feature level, in at most `len_max` bytes. Below level 4, it is the plain sentence that the
+/// released versions store.
+pub(crate) fn stored(message: Message, level: FeatureLevel, len_max: usize) -> Message {
+    if message.has_id() && level >= FeatureLevel::Four {
+        message.with_arguments_cut_to(len_max)
+    } else {
+        truncate(message.worded(Wording::Level3), len_max).into()
+    }
+}
+
+impl Machine {
+    /// Applies [`stored`] at the site's feature level. Every message passes through it before it enters the state.
+    pub(crate) fn stored(&self, message: impl Into<Message>, len_max: usize) -> Message {
+        stored(message.into(), self.feature_level, len_max)
+    }
 }
 
 /// Truncates a text to `len_max` bytes at a character boundary, and marks the truncation with an ellipsis.
@@ -75,6 +94,11 @@ pub(crate) fn tag_value(tag: Option<&TagSpec>, raw: &Value) -> String {
 /// Appends the unit to a formatted value, unless the unit is empty.
 pub(crate) fn with_unit(text: &str, unit: &str) -> String {
     if unit.is_empty() { text.to_owned() } else { format!("{text} {unit}") }
+}
+
+/// Like [`with_unit`], for a message that ends in a value.
+pub(crate) fn message_with_unit(message: Message, unit: &str) -> Message {
+    if unit.is_empty() { message } else { joined!(message, " ", unit) }
 }
 
 /// Formats the UTC time of day, to the second. Meant for times within the next day.

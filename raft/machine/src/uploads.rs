@@ -5,7 +5,7 @@
 
 use crate::chain::Hash;
 use crate::{FeatureLevel, Machine, Rejection, Reply};
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{ErrorCode, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub type Uploads = BTreeMap<Hash, Upload>;
 /// Returns the rejection of a part that does not continue its upload. The sender must start again.
 #[must_use]
 pub fn parts_missing() -> Rejection {
-    Rejection::new(ErrorCode::Overloaded, "the earlier parts of a large request have been discarded")
+    Rejection::new(ErrorCode::Overloaded, msg!(upload_discarded))
 }
 
 impl Machine {
@@ -72,7 +72,7 @@ impl Machine {
     /// Stores a part once. A last part arrives here only if it could not be joined with the others.
     pub(crate) fn store_part(&mut self, part: CommandPart) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "commands in parts need feature level 4"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(uploads_need_level_4)));
         }
         let stored = self.uploaded_bytes(&part.id);
         if part.is_last || part.offset > stored {
@@ -83,7 +83,7 @@ impl Machine {
         }
         let total = self.uploads.values().map(Upload::bytes).fold(part.data.len() as u64, u64::saturating_add);
         if total > BYTES_MAX || (stored == 0 && self.uploads.len() >= UPLOADS_MAX) {
-            return Err(Rejection::new(ErrorCode::Overloaded, "too many large requests are in progress"));
+            return Err(Rejection::new(ErrorCode::Overloaded, msg!(too_many_uploads)));
         }
         let upload = self.uploads.entry(part.id).or_default();
         upload.parts.push(part.data);

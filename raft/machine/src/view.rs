@@ -118,11 +118,11 @@ impl Machine {
         let loads = NodeLoads::of(self);
         let decision = self.placement_decision(name, ownership, &loads);
         let candidates = candidates(&self.placement_input(name, ownership, &loads));
-        let choice = self.owner_name(decision.choice);
+        let choice = String::from(self.owner_name(decision.choice));
         let summary = match (ownership.owner, decision.choice, decision.cause) {
-            (None, None, _) => format!("nobody can have {segment}"),
+            (None, None, _) => format!("no node can own {segment}"),
             (None, Some(_), _) => format!("{segment} has no owner and goes to {choice}"),
-            (Some(owner), _, Some(cause)) => format!("{segment} goes from {} to {choice}: {cause}", self.owner_name(Some(owner))),
+            (Some(owner), _, Some(cause)) => format!("{segment} goes from {} to {choice}: {cause}", self.node_name(owner)),
             (Some(_), ..) => format!("{segment} stays with {choice}"),
         };
         Some(Placement { choice: decision.choice, candidates, summary })

@@ -110,7 +110,7 @@ impl StateChecker<'_> {
         for segment in machine.site.segments.keys().filter(|_| !machine.is_sessionless()) {
             let unowned = machine.stored_ownership(segment.as_str()).owner.is_none();
             let usable = machine.nodes.keys().find(|node| self.is_usable(**node, segment.as_str()));
-            self.check(!unowned || usable.is_none(), Invariant::NothingUnowned, || format!("{segment}: {usable:?} could have it"));
+            self.check(!unowned || usable.is_none(), Invariant::NothingUnowned, || format!("{segment}: {usable:?} could own it"));
         }
     }
 
@@ -212,18 +212,18 @@ impl StateChecker<'_> {
     fn notifications(&mut self) {
         let (waiting, given_up) = (self.machine.pending_notifications().count(), self.machine.given_up_notifications().count());
         let bounded = waiting <= OUTBOX_MAX && given_up <= GIVEN_UP_MAX;
-        self.check(bounded, Invariant::MemoryBounded, || format!("{waiting} notices wait, {given_up} were given up"));
+        self.check(bounded, Invariant::MemoryBounded, || format!("{waiting} notifications wait, {given_up} were abandoned"));
         let unconfigured =
             self.machine.pending_notifications().map(|pending| &pending.route).find(|route| !self.machine.site.routes.contains_key(*route));
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("a notice for {unconfigured:?}"));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("a notification for {unconfigured:?}"));
     }
 
     fn dedup_table(&mut self) {
         let stored = self.machine.dedup_table().len();
-        self.check(stored <= DEDUP_ENTRIES_MAX, Invariant::MemoryBounded, || format!("{stored} deeds"));
+        self.check(stored <= DEDUP_ENTRIES_MAX, Invariant::MemoryBounded, || format!("{stored} requests"));
         let found = self.machine.dedup_table().iter().count();
         self.check(found == stored, Invariant::IndexesAgree, || {
-            format!("{stored} deeds in order, of which {found} are known by their ids")
+            format!("{stored} requests in order, of which {found} are known by their ids")
         });
     }
 }

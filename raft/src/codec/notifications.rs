@@ -3,7 +3,7 @@
 use super::alarms::{alarm_id, priority_from_wire, priority_to_wire};
 use labkeeper_machine::notifications::{NotificationCommand, Outbox, PendingNotification, RouteStats};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
-use labkeeper_model::{Name, Timestamp};
+use labkeeper_model::{Message, Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::notice_command_record::Kind;
@@ -77,12 +77,14 @@ fn pending_to_wire(pending: &PendingNotification) -> v1::NoticeRecord {
         state: pending.state.clone(),
         priority: priority_to_wire(pending.priority),
         segment: pending.segment.as_ref().map_or_else(String::new, ToString::to_string),
-        text: pending.text.clone(),
+        text: pending.text.as_stored().to_owned(),
+        text_has_id: pending.text.has_id(),
         log_index: pending.log_index,
         at_unix_ns: pending.at.0,
         attempts: pending.attempts,
         next_unix_ns: pending.next.0,
-        why: pending.error.clone(),
+        why: pending.error.as_stored().to_owned(),
+        why_has_id: pending.error.has_id(),
         posted: pending.posted,
     }
 }
@@ -97,12 +99,12 @@ fn pending_from_wire(record: v1::NoticeRecord) -> Result<PendingNotification, Co
         state: record.state,
         priority: priority_from_wire(record.priority)?,
         segment: (!record.segment.is_empty()).then(|| name("notices.segment", &record.segment)).transpose()?,
-        text: record.text,
+        text: Message::from_stored(record.text, record.text_has_id),
         log_index: record.log_index,
         at: Timestamp(record.at_unix_ns),
         attempts: record.attempts,
         next: Timestamp(record.next_unix_ns),
-        error: record.why,
+        error: Message::from_stored(record.why, record.why_has_id),
         posted: record.posted,
     })
 }
@@ -113,7 +115,8 @@ fn route_to_wire((route, record): (&Name, &RouteStats)) -> v1::NoticeRouteRecord
         told: record.sent,
         told_at_unix_ns: record.last_sent_at.map(|at| at.0),
         given_up: record.given_up,
-        failing: record.failing.clone(),
+        failing: record.failing.as_ref().map(|failing| failing.as_stored().to_owned()),
+        failing_has_id: record.failing.as_ref().is_some_and(Message::has_id),
         refused: record.refused.clone(),
         test_response: record.test_response.clone(),
     }
@@ -127,7 +130,7 @@ fn route_from_wire(record: v1::NoticeRouteRecord) -> Result<(Name, RouteStats), 
             sent: record.told,
             last_sent_at: sent_at,
             given_up: record.given_up,
-            failing: record.failing,
+            failing: record.failing.map(|failing| Message::from_stored(failing, record.failing_has_id)),
             refused: record.refused,
             test_response: record.test_response,
         },

@@ -2,7 +2,7 @@
 
 use labkeeper_machine::outage::{Outage, OutageCheck, OutageState, Outages, Work};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
-use labkeeper_model::{Name, Timestamp};
+use labkeeper_model::{Message, Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, tag_path};
 use labkeeper_proto::v1;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
     for (work, outage) in &outages.work {
         let (paused, continued_after_ns) = match &outage.state {
             OutageState::Checking => (None, None),
-            OutageState::Paused(cause) => (Some(cause.clone()), None),
+            OutageState::Paused(cause) => (Some(cause), None),
             OutageState::Continued(length) => (None, Some(u64::try_from(length.as_nanos()).unwrap_or(u64::MAX))),
         };
         records.push(v1::OutageRecord {
@@ -39,7 +39,8 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
             waits_stopped_unix_ns: outage.waits_stopped.0,
             index: outage.index,
             follows_restart: outage.follows_restart,
-            paused,
+            paused: paused.map(|cause| cause.as_stored().to_owned()),
+            paused_has_id: paused.is_some_and(Message::has_id),
             continued_after_ns,
         });
     }
@@ -59,9 +60,10 @@ pub(super) fn program_commands_to_wire(outages: &Outages) -> Vec<v1::ProgramComm
 
 pub(super) fn state_from_wire(records: Vec<v1::OutageRecord>, commands: Vec<v1::ProgramCommandRecord>) -> Result<Outages, ConvertError> {
     let mut outages = Outages::default();
-    for v1::OutageRecord { work, id, since_unix_ns, waits_stopped_unix_ns, index, follows_restart, paused, continued_after_ns } in records {
-        let state = match (paused, continued_after_ns) {
-            (Some(cause), _) => OutageState::Paused(cause),
+    for record in records {
+        let v1::OutageRecord { work, id, since_unix_ns, waits_stopped_unix_ns, index, follows_restart, .. } = record;
+        let state = match (record.paused, record.continued_after_ns) {
+            (Some(cause), _) => OutageState::Paused(Message::from_stored(cause, record.paused_has_id)),
             (None, Some(length)) => OutageState::Continued(Duration::from_nanos(length)),
             (None, None) => OutageState::Checking,
         };
@@ -92,7 +94,7 @@ mod tests {
         outages.programs.insert(device.clone(), ProgramCommands { run: "first".into(), commands: [(tag.clone(), id)].into() });
         for (work, state) in [
             (Work::Program(device), OutageState::Checking),
-            (Work::Restore(id), OutageState::Paused("late".into())),
+            (Work::Restore(id), OutageState::Paused(labkeeper_model::msg!(outage_too_long, "5s"))),
             (Work::Ramp(tag), OutageState::Continued(Duration::ZERO)),
         ] {
             let check = LogCommand::ReportOutageCheck(OutageCheck { work: work.clone(), index: 3, problem: "off".into() });

@@ -216,8 +216,8 @@ mod tests {
 
     #[test]
     fn every_cause_round_trips_and_unknown_numbers_are_rejected() {
-        for (cause, _) in TakeoverCause::TABLE {
-            assert_eq!(cause_from_wire("cause", cause_to_wire(*cause)), Ok(*cause));
+        for cause in TakeoverCause::ALL {
+            assert_eq!(cause_from_wire("cause", cause_to_wire(cause)), Ok(cause));
         }
         assert!(cause_from_wire("cause", 0).is_err());
         assert!(cause_from_wire("cause", 12).is_err());

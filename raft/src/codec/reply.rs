@@ -4,7 +4,7 @@ use super::CodecError;
 use super::command::value_required;
 use bytes::Bytes;
 use labkeeper_machine::{ActionCall, CommandKind, Rejection, Reply, TagCommand};
-use labkeeper_model::{Epoch, ErrorCode, NodeId, Revision, SessionId, Timestamp};
+use labkeeper_model::{Epoch, ErrorCode, Message, NodeId, Revision, SessionId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::reply_record::Kind;
@@ -18,13 +18,17 @@ pub fn encode(reply: &Result<Reply, Rejection>) -> Bytes {
         Ok(Reply::Done) => Kind::Done(v1::Blank {}),
         Ok(Reply::Node(id)) => Kind::NodeId(id.0),
         Ok(Reply::SiteVersion(version)) => Kind::SiteVersion(*version),
-        Ok(Reply::Command(command)) => Kind::Command(command_to_wire(command)),
+        Ok(Reply::Command(command)) => {
+            // The proposer may run a released version, which knows no ids.
+            let error_message = command.error.as_ref().map_or_else(String::new, |(_, message)| message.to_string());
+            Kind::Command(v1::CommandStateRecord { error_message, error_message_has_id: false, ..command_to_wire(command) })
+        }
         Ok(Reply::Reported { refused }) => Kind::RefusedReports(*refused),
         Ok(Reply::Session(id)) => Kind::SessionId(id.0),
         Ok(Reply::Expired { ended }) => Kind::Expired(*ended),
         Err(rejection) => Kind::Rejected(v1::Rejected {
             code: rejection.code.number().into(),
-            message: rejection.message.clone(),
+            message: rejection.message.to_string(),
             problems: rejection.problems.iter().map(Into::into).collect(),
         }),
     };
@@ -47,7 +51,7 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Rejection>, CodecError> {
         Kind::Expired(ended) => Reply::Expired { ended },
         Kind::Rejected(rejected) => {
             let problems = rejected.problems.into_iter().map(Into::into).collect();
-            return Ok(Err(Rejection { code: error_code("rejected.code", rejected.code)?, message: rejected.message, problems }));
+            return Ok(Err(Rejection { code: error_code("rejected.code", rejected.code)?, message: rejected.message.into(), problems }));
         }
     }))
 }
@@ -67,7 +71,8 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
         log_index: command.log_index,
         steps: command.steps.iter().map(Into::into).collect(),
         error_code: command.error.as_ref().map_or(0, |(code, _)| code.number().into()),
-        error_message: command.error.as_ref().map_or_else(String::new, |(_, message)| message.clone()),
+        error_message: command.error.as_ref().map_or_else(String::new, |(_, message)| message.as_stored().to_owned()),
+        error_message_has_id: command.error.as_ref().is_some_and(|(_, message)| message.has_id()),
         owner_id: command.owner.unwrap_or(NodeId(0)).0,
         is_action: command.kind == CommandKind::Action,
         ramp_per_s: command.ramp_per_s,
@@ -83,7 +88,7 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
 pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCommand, ConvertError> {
     let error = match command.error_code {
         0 => None,
-        number => Some((error_code("error_code", number)?, command.error_message)),
+        number => Some((error_code("error_code", number)?, Message::from_stored(command.error_message, command.error_message_has_id))),
     };
     Ok(TagCommand {
         id: command_id("id", &command.id)?,

@@ -3,7 +3,7 @@
 use super::access::{caller_from_wire, caller_to_wire};
 use labkeeper_machine::restores::{Restore, RestoreRequest, RestoreRow, RestoreState, RowResult};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
-use labkeeper_model::{CommandId, ErrorCode, Revision, Timestamp, Value};
+use labkeeper_model::{CommandId, ErrorCode, Message, Revision, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, name, required, tag_path, value_opt};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -68,10 +68,16 @@ pub(super) fn cancel_from_wire(record: v1::CancelRestoreRecord) -> Result<LogCom
 
 pub(super) fn restore_to_wire(restore: &Restore) -> v1::RestoreRecord {
     let result_to_wire = |result: &RowResult| {
-        let (error_code, error_message) = error_to_wire(result.error.as_ref());
-        v1::RestoreResultRecord { state: v1::CommandState::from(result.state).into(), ended: result.is_ended, error_code, error_message }
+        let (error_code, error_message, error_message_has_id) = error_to_wire(result.error.as_ref());
+        v1::RestoreResultRecord {
+            state: v1::CommandState::from(result.state).into(),
+            ended: result.is_ended,
+            error_code,
+            error_message,
+            error_message_has_id,
+        }
     };
-    let (error_code, error_message) = error_to_wire(restore.error.as_ref());
+    let (error_code, error_message, error_message_has_id) = error_to_wire(restore.error.as_ref());
     v1::RestoreRecord {
         start: Some(start_to_wire(&restore.request, restore.actor.clone(), restore.reason.clone())),
         caller: restore.caller.as_ref().map(caller_to_wire),
@@ -80,6 +86,7 @@ pub(super) fn restore_to_wire(restore: &Restore) -> v1::RestoreRecord {
         state: restore.state.as_str().to_owned(),
         error_code,
         error_message,
+        error_message_has_id,
         results: restore.results.iter().map(result_to_wire).collect(),
     }
 }
@@ -95,7 +102,7 @@ pub(super) fn restore_from_wire(record: v1::RestoreRecord) -> Result<Arc<Restore
         started: Timestamp(record.started_unix_ns),
         ended: record.ended_unix_ns.map(Timestamp),
         state: required("restores.state", state)?,
-        error: error_from_wire(record.error_code, record.error_message)?,
+        error: error_from_wire(record.error_code, Message::from_stored(record.error_message, record.error_message_has_id))?,
         results: record.results.into_iter().map(result_from_wire).collect::<Result<_, _>>()?,
     }))
 }
@@ -104,15 +111,15 @@ fn result_from_wire(record: v1::RestoreResultRecord) -> Result<RowResult, Conver
     Ok(RowResult {
         state: command_state("restores.results.state", record.state)?,
         is_ended: record.ended,
-        error: error_from_wire(record.error_code, record.error_message)?,
+        error: error_from_wire(record.error_code, Message::from_stored(record.error_message, record.error_message_has_id))?,
     })
 }
 
-fn error_to_wire(error: Option<&(ErrorCode, String)>) -> (u32, String) {
-    error.map(|(code, message)| (u32::from(code.number()), message.clone())).unwrap_or_default()
+fn error_to_wire(error: Option<&(ErrorCode, Message)>) -> (u32, String, bool) {
+    error.map(|(code, message)| (u32::from(code.number()), message.as_stored().to_owned(), message.has_id())).unwrap_or_default()
 }
 
-fn error_from_wire(number: u32, message: String) -> Result<Option<(ErrorCode, String)>, ConvertError> {
+fn error_from_wire(number: u32, message: Message) -> Result<Option<(ErrorCode, Message)>, ConvertError> {
     if number == 0 {
         return Ok(None);
     }
@@ -169,7 +176,7 @@ mod tests {
 
     #[test]
     fn snapshot_contains_the_restores() {
-        let error = Some((ErrorCode::WriteFailed, "timeout".to_owned()));
+        let error = Some((ErrorCode::WriteFailed, labkeeper_model::msg!(reported_failed)));
         let restore = Restore {
             request: Arc::new(request()),
             actor: "ann".into(),

@@ -49,6 +49,39 @@ fn state_round_trips() {
     }
 }
 
+#[test]
+fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
+    use labkeeper_machine::alarms::Alarms;
+    use labkeeper_machine::notifications::{Outbox, PendingNotification, RouteStats};
+    use labkeeper_model::{ErrorCode, msg};
+
+    let with_id = msg!(unknown_tag, "a/b/c");
+    for message in [with_id.as_stored().into(), with_id] {
+        let mut dump = Dump { feature_level: FeatureLevel::Four, ..populated_machine().dump() };
+        dump.audit.iter_mut().for_each(|entry| Arc::make_mut(entry).detail = message.clone());
+        let mut command = dump.commands[0].load().expect("a command");
+        Arc::make_mut(&mut command).error = Some((ErrorCode::UnknownTag, message.clone()));
+        dump.commands[0] = command.into();
+
+        let (mut alarms, mut journal) = (dump.alarms.records().clone(), dump.alarms.journal().cloned().collect::<Vec<_>>());
+        for alarm in alarms.values_mut().map(Arc::make_mut) {
+            alarm.text = message.clone();
+            alarm.quality = labkeeper_alarm::Quality::Bad { cause: message.clone(), since: Timestamp(1) };
+        }
+        journal.iter_mut().for_each(|row| Arc::make_mut(row).text = message.clone());
+        dump.alarms = Alarms::restore(alarms, journal, dump.alarms.journal_next(), dump.alarms.floods().clone());
+
+        let first = dump.notifications.pending().values().next().expect("a notification");
+        let pending = PendingNotification { text: message.clone(), error: message.clone(), ..PendingNotification::clone(first) };
+        let routes = [(pending.route.clone(), RouteStats { failing: Some(message), ..RouteStats::default() })].into();
+        dump.notifications = Outbox::restore(vec![pending], 0, vec![], routes);
+
+        let decoded = decode(&encode(&dump)).expect("the encoded bytes decode");
+        assert_eq!((decoded.audit, decoded.commands), (dump.audit, dump.commands));
+        assert_eq!((decoded.alarms, decoded.notifications), (dump.alarms, dump.notifications));
+    }
+}
+
 /// Version 0.1 must be able to read the snapshot of a site that can still be downgraded to that version, and must reject the snapshot of
 /// any other site.
 #[test]

@@ -39,7 +39,7 @@ fn commands_match_golden_bytes() {
 
 #[test]
 fn restores_are_read_from_snapshots() {
-    let error = Some((ErrorCode::Cancelled, "cancelled by bob".to_owned()));
+    let error = Some((ErrorCode::Cancelled, "cancelled by bob".into()));
     let restore = Restore {
         request: Arc::new(request()),
         actor: "ann".into(),

@@ -1,11 +1,7 @@
 //! Checks the repository's conventions for comments, whitespace, links and documentation. Each failure message explains its rule.
-//!
-//! `UPDATE=1` rewrites the generated pages in `docs/reference`, and adds new texts to the list of stored texts.
 
 use anyhow::Context as _;
-use labkeeper_model::ErrorCode;
 use labkeeper_tests::repo::{self, File, manifest, text};
-use std::collections::BTreeSet;
 
 const TEXT_FILE_SUFFIXES: [&str; 13] =
     [".rs", ".proto", ".ts", ".mjs", ".svelte", ".css", ".html", ".py", ".sh", ".toml", ".yml", ".md", "Makefile"];
@@ -129,35 +125,5 @@ fn every_system_test_file_is_listed_in_the_docs() -> anyhow::Result<()> {
         repo::files_ending(&[".rs"])?.into_iter().filter_map(|file| Some(file.path.strip_prefix("tests/tests/system/")?.to_owned()));
     let missing: Vec<_> = files.filter(|name| name != "main.rs" && !rows.iter().any(|row| row.contains(&format!("{name}`")))).collect();
     assert_no_violations("Add a row to docs/internals/testing/system.md that says which guarantees the file tests.", &missing);
-    Ok(())
-}
-
-const STORED_TEXTS: &str = "raft/machine/tests/stored-texts.txt";
-
-/// Rejection messages and configuration diffs become part of the replicated state and the audit log's hash chain, so their texts must not
-/// change. `UPDATE=1` adds new texts to the list, and removes none.
-#[test]
-fn stored_texts_do_not_change() -> anyhow::Result<()> {
-    let is_stored = |path: &str| {
-        ["raft/machine/src/", "raft/alarm/src/", "proto/expression/src/", "proto/model/src/"].iter().any(|dir| path.starts_with(dir))
-            && !path.ends_with("_tests.rs")
-            && !path.starts_with("proto/model/src/code")
-    };
-    let files = repo::files_ending(&[".rs"])?.into_iter().filter(|file| is_stored(&file.path));
-    let literals = files.flat_map(|file| text::string_literals(&text::rust_code(&file.text)));
-    // The state machine stores these summaries if an owner reports the outcome without a message.
-    let codes = [ErrorCode::Expired, ErrorCode::WriteFailed, ErrorCode::VerifyFailed, ErrorCode::OutcomeUnknown];
-    let texts: BTreeSet<String> = literals.chain(codes.map(|code| code.summary().to_owned())).map(|text| format!("\"{text}\"")).collect();
-    let path = repo::root().join(STORED_TEXTS);
-    let pinned: BTreeSet<String> = std::fs::read_to_string(&path)?.lines().map(str::to_owned).collect();
-    let changed: Vec<_> = pinned.difference(&texts).cloned().collect();
-    assert_no_violations(
-        "Replicas of two versions would diverge. Restore these texts; remove one from the list only if it was never stored.",
-        &changed,
-    );
-    if std::env::var_os("UPDATE").is_some() {
-        return Ok(std::fs::write(&path, texts.into_iter().map(|text| text + "\n").collect::<String>())?);
-    }
-    assert_no_violations("These texts are not pinned yet: run `make fix`.", &texts.difference(&pinned).cloned().collect::<Vec<_>>());
     Ok(())
 }

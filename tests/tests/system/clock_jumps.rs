@@ -109,7 +109,7 @@ async fn admin_can_correct_a_site_time_that_expired_all_tokens() -> anyhow::Resu
     let local = cluster.nodes[0].admin_sock().display().to_string();
     cluster.cli_for("nobody")?.run(&local, &["set", TAG, "4", "--wait", "written"]).await?.with_code(0)?;
     let refused = cluster.run_as_admin(&["cluster", "time", "correct", "--yes"]).await?;
-    ensure!(refused.code != 0 && refused.err.contains("has run out"), "{refused:?}");
+    ensure!(refused.code != 0 && refused.err.contains("has expired"), "{refused:?}");
     let diagnosis = cluster.run_on_admin_socket(0, &doctor.each_ref().map(String::as_str)).await?;
     ensure!(diagnosis.out.contains("400 d behind") && diagnosis.out.contains("cluster time correct"), "{diagnosis:?}");
 

@@ -234,7 +234,7 @@ async fn route_can_use_a_template_and_receive_resolved_notifications() -> anyhow
     let cluster = setup(&pager, &chat)?.with_long_lease().start().await?;
     let clients = cluster.clients();
     for (value, expected) in
-        [(120, "RAISED cryo/bank-cryo/seen/high: 120: Lower the setpoint."), (50, "CLEARED cryo/bank-cryo/seen/high: 50: over")]
+        [(120, "RAISED cryo/bank-cryo/seen/high: 120: Lower the setpoint."), (50, "CLEARED cryo/bank-cryo/seen/high: 50: cleared")]
     {
         set_input(&clients, value).await?;
         wait::until(expected, wait::SOON, || async {

@@ -44,7 +44,7 @@ async fn command_needs_a_selection_which_ends_with_the_leader() -> anyhow::Resul
         Ok(output)
     })
     .await?;
-    assert!(stale.err.starts_with("LAB3028") && stale.err.contains("another node leads"), "{}", stale.err);
+    assert!(stale.err.starts_with("LAB3028") && stale.err.contains("the leader has changed"), "{}", stale.err);
     let id = select(&endpoints, "4", "bob").await?;
     cli::run(&endpoints, &["set", TAG, "4", "--as", "bob", "--id", &id, "--wait", "committed"]).await?.with_code(0)?;
     cluster.finish()

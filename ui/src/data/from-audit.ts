@@ -1,6 +1,6 @@
 // Reconstructs commands and takeovers from the audit log, which goes back further than the lists of recent ones. This module does no I/O.
 //
-// An entry's text is hashed and is the same in all versions, so it is safe to parse.
+// An entry's `detail` is hashed and never reworded, so it is safe to parse.
 
 import { create } from '@bufbuild/protobuf';
 import type { AuditEntry, ListAuditResponse } from '../gen/labkeeper/v1/audit_pb.js';
@@ -12,6 +12,8 @@ import { timeOf } from './journal';
 /** Audit actions. */
 export const COMMAND_ACTIONS = ['setpoint', 'action'];
 export const TAKEOVER_ACTIONS = ['ownership', 'takeover'];
+/** The name of a missing owner, below feature level 4 and from then on. */
+const NO_OWNER = ['nobody', '(none)'];
 /** Maximum number of entries in one response. */
 export const ENTRIES_MAX = 1_000;
 
@@ -20,14 +22,20 @@ export function completeSince({ entries, keptFromUnixMs = 0n }: ListAuditRespons
   return entries[0] && entries.length === ENTRIES_MAX ? timeOf(entries[0]) : Number(keptFromUnixMs);
 }
 
+/** Returns an entry's description in the node's current wording. */
+export function detailOf({ rewordedDetail, detail }: AuditEntry): string {
+  return rewordedDetail || detail;
+}
+
 /** Builds a command from its audit entry, which records only that it was accepted, or why it was refused. */
-export function commandOf({ number, commandId, action, target, after, actor, reason, refused, detail, timeUnixNs }: AuditEntry): Command {
+export function commandOf(entry: AuditEntry): Command {
+  const { number, commandId, action, target, after, actor, reason, refused, timeUnixNs } = entry;
   const state = refused ? CommandState.REJECTED : CommandState.COMMITTED;
   return create(CommandSchema, {
     ...{ id: commandId || `${number}`, tag: target, actor, reason, state, steps: [{ state, timeUnixNs }] },
     kind: action === 'action' ? CommandKind.ACTION : CommandKind.SETPOINT,
     ...(after && { value: { kind: valueOf(after) } }),
-    error: { code: refused, message: refused ? detail : 'Its outcome was not retained.' },
+    error: { code: refused, message: refused ? detailOf(entry) : 'Its outcome was not retained.' },
   });
 }
 
@@ -41,7 +49,7 @@ export function takeoversIn(entries: readonly AuditEntry[], listed: readonly Tak
   const all = new Map<string, TakeoverStatus>();
   for (const entry of entries) {
     const [, from = '', to, epoch] = /^(\S+) -> (\S+) \(epoch (\d+)\):/.exec(entry.detail) ?? [];
-    if (!to || !epoch || to === 'nobody') continue;
+    if (!to || !epoch || NO_OWNER.includes(to)) continue;
     // A takeover has one entry for the grant and one for its completion. The second has the times of both, relative to the start.
     const [, enabled, assigned = 0] = /again after (\d+) ms: assigned \+(\d+)/.exec(entry.detail) ?? [];
     const id = `${entry.target} ${epoch}`;
@@ -50,7 +58,13 @@ export function takeoversIn(entries: readonly AuditEntry[], listed: readonly Tak
     const times = { beganUnixMs, assignedMs: BigInt(assigned), ...(enabled && { enabledMs: BigInt(enabled) }) };
     all.set(
       id,
-      create(TakeoverStatusSchema, { segment: entry.target, from: from === 'nobody' ? '' : from, to, epoch: BigInt(epoch), ...times }),
+      create(TakeoverStatusSchema, {
+        segment: entry.target,
+        from: NO_OWNER.includes(from) ? '' : from,
+        to,
+        epoch: BigInt(epoch),
+        ...times,
+      }),
     );
   }
   for (const takeover of listed) all.set(`${takeover.segment} ${takeover.epoch}`, takeover);

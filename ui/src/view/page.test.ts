@@ -567,7 +567,7 @@ describe('blockers', () => {
   it('are fetched before the user types, and prevent a draft', async () => {
     const { browser, page } = await open();
     let requests = 0;
-    const message = 'the permit door keeps it from being driven: it is open';
+    const message = 'the permit interlock door blocks writes to it: it is open';
     browser.respond = (url) => {
       if (!url.includes('/explain?')) return undefined;
       requests += 1;

@@ -37,8 +37,8 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
         value: alarm.value.as_ref().map(Into::into),
         label: configured.as_ref().and_then(|configured| configured.tag.labels.label(alarm.value.as_ref()?)).unwrap_or_default().to_owned(),
         unit: configured.map(|configured| configured.tag.unit.clone()).unwrap_or_default(),
-        bad_quality: if let Quality::Bad { cause, .. } = &alarm.quality { cause.clone() } else { String::new() },
-        text: alarm.text.clone(),
+        bad_quality: if let Quality::Bad { cause, .. } = &alarm.quality { cause.to_string() } else { String::new() },
+        text: alarm.text.to_string(),
         suppressed: alarm.overrides.is_suppressed(),
         shelf: alarm.overrides.shelf.as_ref().map(|shelf| v1::AlarmShelf {
             until_unix_ns: shelf.until.0,
@@ -93,7 +93,7 @@ pub(super) fn entry(entry: &JournalEntry) -> v1::AlarmJournalEntry {
         value: entry.value.as_ref().map(Into::into),
         announced: entry.announced,
         actor: entry.actor.clone(),
-        text: entry.text.clone(),
+        text: entry.text.to_string(),
     }
 }
 

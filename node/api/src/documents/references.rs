@@ -69,7 +69,7 @@ fn warning(kind: DocumentKind, name: &str, mut faults: Vec<String>) -> Problem {
     Problem {
         severity: Severity::Warning,
         path: vec![format!("{kind}s"), name.to_owned()],
-        message: format!("this change breaks {kind} {name}: {}", faults.join(", ")),
-        remedy: format!("edit the {kind}, or keep the tags"),
+        message: format!("this change breaks {kind} {name}: {}", faults.join(", ")).into(),
+        remedy: format!("edit the {kind}, or keep the tags").into(),
     }
 }

@@ -85,7 +85,7 @@ impl Entry<'_> {
                     about: vec![entry.target.clone()],
                     ..Default::default()
                 }),
-                detail: entry.detail.clone(),
+                detail: entry.detail.to_string(),
                 written_by: entry.actor.clone(),
                 written_unix_ms: entry.time.as_millis(),
                 ..Default::default()

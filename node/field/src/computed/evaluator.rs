@@ -188,7 +188,7 @@ impl Evaluator {
             let formula = match Formula::new(&tag.spec, site) {
                 Ok(formula) => formula,
                 Err(error) => {
-                    tag.compiled = Err(error.message);
+                    tag.compiled = Err(error.message.into());
                     continue;
                 }
             };

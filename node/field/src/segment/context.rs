@@ -68,7 +68,7 @@ impl OwnerContext {
     #[must_use]
     pub fn start_recording(&self, segment: &str, epoch: Epoch, reason: &str, site: &Arc<SiteSpec>) -> Recording {
         let stream = StreamId { segment: segment.to_owned(), epoch };
-        if reason == TakeoverCause::Restarted.describe() {
+        if reason == TakeoverCause::Restarted.describe().as_str() {
             self.recorder.report_restart(segment, site, clock::boot());
         }
         self.recorder.record(stream, self.name.as_str(), reason, site, clock::boot())

@@ -133,7 +133,7 @@ impl Segment {
             overrides: Arc::default(),
             policy_doubts: Arc::default(),
             restarts: Arc::default(),
-            recording: Arc::new(context.start_recording(&name, epoch, describe_grant(&context, &name, epoch), &site)),
+            recording: Arc::new(context.start_recording(&name, epoch, &describe_grant(&context, &name, epoch), &site)),
             alarm_feed: Arc::new(AlarmFeed::new(raw_readings.tags().into_iter())),
             calculator: SegmentCalculator::new(&context, &site, &name, &raw_readings),
             context,
@@ -244,9 +244,9 @@ impl Segment {
 }
 
 /// Describes why the segment was granted to this node.
-fn describe_grant(context: &OwnerContext, name: &str, epoch: Epoch) -> &'static str {
+fn describe_grant(context: &OwnerContext, name: &str, epoch: Epoch) -> String {
     context.cluster.read(|machine| {
         let grant = machine.takeovers().rev().find(|takeover| takeover.segment == name && takeover.epoch == epoch);
-        grant.map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause).describe()
+        grant.map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause).to_string()
     })
 }

@@ -67,7 +67,7 @@ impl Message {
             state: pending.state.clone(),
             priority: pending.priority.as_str(),
             segment: pending.segment.as_ref().map(Name::to_string),
-            text: pending.text.clone(),
+            text: pending.text.to_string(),
             // Any 64-bit nanosecond timestamp lies between the years 1677 and 2262, which jiff can represent.
             at: Time::from_nanosecond(i128::from(pending.at.0)).unwrap_or_default().to_string(),
             // A cleared alarm needs no action.
@@ -345,7 +345,7 @@ pub(super) mod tests {
             let is_json = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();
             match Template::parse(&text) {
                 Ok(template) => prop_assert!(is_json || text.contains("\\u"), "{:?}", template),
-                Err(reason) => prop_assert!(!is_json || reason.contains("nobody knows"), "{}", reason),
+                Err(reason) => prop_assert!(!is_json || reason.contains("unknown placeholder"), "{}", reason),
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::parse::{FunctionSet, Rules, parse_with};
 use crate::resolve::inline;
 use crate::site::CHAIN_MAX;
 use crate::unit::{Conversion, Unit};
-use labkeeper_model::TagPath;
+use labkeeper_model::{TagPath, msg};
 use std::collections::BTreeMap;
 
 /// A subexpression that has its conversions.
@@ -158,7 +158,7 @@ impl<'a> Converter<'a> {
             NodeKind::Named(name, inner) => self
                 .quantity(inner, false)
                 .map(|inner| NodeKind::Named(name.clone(), Box::new(inner.node)))
-                .map_err(|error| ExpressionError::new(node.offset, format!("in condition {name}: {}", error.message), error.remedy)),
+                .map_err(|error| ExpressionError::new(node.offset, msg!(in_condition, name, error.message), error.remedy)),
             NodeKind::Not(inner) => self.quantity(inner, false).map(|inner| NodeKind::Not(Box::new(inner.node))),
             NodeKind::All(operands) => self.all(operands).map(nodes).map(NodeKind::All),
             NodeKind::Any(operands) => self.all(operands).map(nodes).map(NodeKind::Any),
@@ -207,8 +207,8 @@ impl<'a> Converter<'a> {
         for (index, argument) in arguments.into_iter().enumerate() {
             nodes.push(match function {
                 Function::Integral => {
-                    let remedy = "give the integral a computed tag of its own, and use that tag here";
-                    return Err(ExpressionError::new(offset, "an integral must be the whole expression of a computed tag", remedy));
+                    let remedy = msg!(move_integral_to_own_tag);
+                    return Err(ExpressionError::new(offset, msg!(integral_not_whole_expression), remedy));
                 }
                 Function::Number => return Ok((Self::number_in(argument, &last_unit)?.kind, Weight::NoTemperature)),
                 Function::If if index > 0 && argument.unit.is_some() => {

@@ -1,12 +1,13 @@
 //! Finds the unit of a product. A product of two units is in the SI unit without a prefix: millivolts times amperes gives watts.
 
 use super::{Converter, Quantity, chain_of, converted};
-use crate::check::{REMOVE_UNIT, mismatch_at};
+use crate::check::mismatch_at;
 use crate::convert::Weight;
 use crate::error::ExpressionError;
 use crate::node::{Node, NodeKind, Operator};
 use crate::si::SiUnit;
 use crate::unit::{Conversion, Mismatch, Unit};
+use labkeeper_model::msg;
 
 impl Converter<'_> {
     pub(super) fn product(&mut self, offset: usize, factors: Vec<(Operator, Quantity)>) -> Result<(NodeKind, Weight), ExpressionError> {
@@ -47,11 +48,10 @@ impl Converter<'_> {
 fn compound(operands: [(&Unit, Weight); 2], is_divisor: bool) -> Result<(Unit, Conversion), Mismatch> {
     let [left, right] = operands.map(|(unit, weight)| {
         if unit.has_offset() && weight.known() != Some(0.0) {
-            let message = format!("a product or ratio with a temperature in {unit} depends on the zero of that unit");
-            return Err((message, "use a difference of two temperature tags, or write number(x, K) * 1 K"));
+            let message = msg!(product_with_temperature, unit);
+            return Err((message, msg!(use_temperature_difference)));
         }
-        SiUnit::of(unit)
-            .ok_or_else(|| (format!("{unit} is not written like mbar*l/s or J/(kg K), so it cannot be multiplied"), REMOVE_UNIT))
+        SiUnit::of(unit).ok_or_else(|| (msg!(unit_cannot_be_multiplied, unit), msg!(remove_unit)))
     });
     let (left, right) = (left?, right?);
     let product = left.clone().times(&right, if is_divisor { -1 } else { 1 });

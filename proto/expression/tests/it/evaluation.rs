@@ -158,20 +158,24 @@ fn removed_or_unread_tag_is_unknown() {
 fn type_and_unit_errors_report_their_offset() {
     let lab = Lab::new();
     for (text, offset, message) in [
-        ("20 degC + 3 bar", 10, "degC and bar do not go together"),
-        ("cryo/tank/pressure > 25 degC", 21, "mbar and degC do not go together"),
-        ("20 degC + 3 K > 1 degC", 10, "sums and differences of temperatures in degC and in K begin at different zeros"),
-        ("2 V * 3 A > 1 J", 12, "W and J do not go together"),
+        ("20 degC + 3 bar", 10, "degC and bar are incompatible units"),
+        ("cryo/tank/pressure > 25 degC", 21, "mbar and degC are incompatible units"),
+        (
+            "20 degC + 3 K > 1 degC",
+            10,
+            "sums and differences of temperatures in degC and in K are ambiguous, because the units have different zeros",
+        ),
+        ("2 V * 3 A > 1 J", 12, "W and J are incompatible units"),
         ("1 / 20 degC > 1", 4, "a product or ratio with a temperature in degC depends on the zero of that unit"),
         ("cryo/tank/missing > 1", 0, "there is no tag cryo/tank/missing"),
         ("good(cryo/tank/missing)", 0, "there is no tag cryo/tank/missing"),
         ("hall/door/open > 1", 17, "true or false is compared with a number"),
         ("hall/door/open < true", 0, "true or false has no order"),
-        ("cryo/tank/pressure and true", 0, "this is a number in mbar, where true or false is wanted"),
-        ("abs(hall/door/open)", 4, "this is true or false, where a number is wanted"),
-        ("age(hall/door/open) < 5 bar", 22, "s and bar do not go together"),
+        ("cryo/tank/pressure and true", 0, "expected true or false, but this is a number in mbar"),
+        ("abs(hall/door/open)", 4, "expected a number, but this is true or false"),
+        ("age(hall/door/open) < 5 bar", 22, "s and bar are incompatible units"),
     ] {
-        assert_eq!(lab.check(text).map_err(|error| (error.offset, error.message)), Err((offset, message.to_owned())), "{text}");
+        assert_eq!(lab.check(text).map_err(|error| (error.offset, error.message.to_string())), Err((offset, message.to_owned())), "{text}");
     }
     assert_eq!(lab.check("cryo/tank/pressure + 1 bar"), Ok(Type::Number(Unit::new("mbar"))));
     assert!(Expression::condition("cryo/tank/pressure", &lab).is_err(), "a number is not a condition");
@@ -188,7 +192,7 @@ fn named_conditions_are_inlined() {
     assert!(resolved.conditions().is_empty());
     let unresolved = Expression::parse("condition ready").expect("an expression");
     assert_eq!(unresolved.conditions().len(), 1);
-    assert_eq!(unresolved.eval(&lab).reason.as_deref(), Some("condition ready was not put in"));
+    assert_eq!(unresolved.eval(&lab).reason.as_deref(), Some("condition ready was not resolved"));
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn every_expression_of_a_site_is_checked() {
         [
             "conditions.idle.expr: true or false is compared with a number in s, at \"5 s\"",
             "interlocks.burst.require: there is no tag cryo/tank/presure, at \"cryo/tank/presure < 3 ba\"",
-            "devices.tank.tags.pressure.alarms.0.expr: mbar and degC do not go together, at \"25 degC\"",
+            "devices.tank.tags.pressure.alarms.0.expr: mbar and degC are incompatible units, at \"25 degC\"",
             "devices.tank.tags.pressure.alarms.0.suppress_when: in condition idle: true or false is compared with a number in s, at \"condition idle\"",
         ]
     );
@@ -71,7 +71,7 @@ fn label_resolves_to_its_code() {
     let mut site = site();
     let mode = TagSpec { labels: Labels([(4, "fault".to_owned())].into()), ..TagSpec::default() };
     site.devices.get_mut("tank").expect("the device").tags.insert(name("mode"), mode);
-    let compile = |text| Expression::condition(text, &site).map_err(|error| error.message);
+    let compile = |text| Expression::condition(text, &site).map_err(|error| error.message.to_string());
     assert_eq!(compile("cryo/tank/mode != 'fault'").expect("a label"), compile("cryo/tank/mode != 4").expect("a code"));
     assert_eq!(compile("'falt' == cryo/tank/mode"), Err("cryo/tank/mode has no label \"falt\"".to_owned()));
 }

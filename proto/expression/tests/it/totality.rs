@@ -168,7 +168,7 @@ proptest! {
                 // An expression that passed the type checker never has a type or unit error during evaluation.
                 let reason = checked.eval(&SyntheticTags).reason.unwrap_or_default();
                 prop_assert!(
-                    !["not true or false", "not a number where", "one type", "go together", "put in"]
+                    !["an operand must be", "different types", "incompatible units", "was not resolved"]
                         .iter()
                         .any(|type_error| reason.contains(type_error)),
                     "{text:?}: {reason}"

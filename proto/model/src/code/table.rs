@@ -130,7 +130,7 @@ error_codes! {
         "The setpoint has changed since the expected revision.",
         "Read the tag again, and resend the command if it is still needed.";
     Expired = 3008, "expired",
-        "The command's deadline passed before it was carried out; it never will be.",
+        "The command's deadline passed before it was executed, and it will not be executed.",
         "Send it again as a new command if it is still needed.";
     CommandIdReused = 3009, "command_id_reused",
         "The command id was already used for a different command.",
@@ -139,10 +139,10 @@ error_codes! {
         "A newer setpoint for the same tag replaced this one.",
         "Nothing to do, unless this setpoint is still needed.";
     WriteFailed = 3011, "write_failed",
-        "The device could not be made to take the value.",
-        "See the message for the device's own words; check the device.";
+        "The value could not be written to the device.",
+        "See the message for the device's response; check the device.";
     VerifyFailed = 3012, "verify_failed",
-        "The device took the value, but the reading did not follow in time.",
+        "The device accepted the value, but the reading did not follow in time.",
         "Compare the setpoint with the reading; check the device, the tolerance and the timeout.";
     BadCommandId = 3013, "bad_command_id",
         "The command id is not a UUID, or is all zeros.",
@@ -157,7 +157,7 @@ error_codes! {
         "The command was cancelled before it was executed.",
         "Send it again as a new command if it is still needed.";
     OutcomeUnknown = 3017, "outcome_unknown",
-        "Whether the device carried the command out cannot be known.",
+        "It is unknown whether the device executed the command.",
         "Inspect the device and decide whether to send a new command; this one will not be retried.";
     WaitTimedOut = 3018, "wait_timed_out",
         "The command is committed but did not reach the requested state in time.",

@@ -1,7 +1,8 @@
 //! Validates and converts values for a tag, and determines how a write is verified.
 
 use super::{Limits, TagSpec, ValueType, Verify};
-use crate::{Name, Value};
+use crate::message::Argument;
+use crate::{Message, Name, Value, msg};
 use std::fmt;
 use std::time::Duration;
 
@@ -48,16 +49,22 @@ pub enum TagValueError {
 
 impl fmt::Display for TagValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for TagValueError {
+    fn to_message(&self) -> Message {
         match self {
-            Self::ReadOnly => write!(f, "the tag is read-only"),
-            Self::WrongType { expected, got } => write!(f, "the tag takes {expected}, not {got}"),
-            Self::NotFinite => write!(f, "NaN and infinity are not setpoints"),
-            Self::NotInteger => write!(f, "the tag takes whole numbers"),
-            Self::OutOfLimits { limits } => write!(f, "the limits are {} to {}", limits.min, limits.max),
-            Self::OutOfRange { min, max } => write!(f, "the device's registers hold {min} to {max}"),
-            Self::TooLong { max } => write!(f, "the tag takes at most {max} bytes of text"),
-            Self::UnknownLabel { known } => write!(f, "the tag takes a number or one of {known}"),
-            Self::CommandSeparator => write!(f, "a semicolon or a control character would begin another command"),
+            Self::ReadOnly => msg!(value_read_only),
+            Self::WrongType { expected, got } => msg!(value_wrong_type, expected, got),
+            Self::NotFinite => msg!(value_not_finite),
+            Self::NotInteger => msg!(value_not_integer),
+            Self::OutOfLimits { limits } => msg!(value_out_of_limits, limits.min, limits.max),
+            Self::OutOfRange { min, max } => msg!(value_out_of_range, min, max),
+            Self::TooLong { max } => msg!(value_too_long, max),
+            Self::UnknownLabel { known } => msg!(value_unknown_label, known),
+            Self::CommandSeparator => msg!(value_has_separator),
         }
     }
 }

@@ -27,7 +27,8 @@ pub use fencing::ELECTION_DEFAULT;
 use findings::Findings;
 
 use super::{DeviceSpec, SiteSpec};
-use crate::Name;
+use crate::message::Argument;
+use crate::{Message, Name, joined, msg};
 use std::fmt;
 use std::time::Duration;
 
@@ -46,13 +47,19 @@ pub struct Problem {
     pub severity: Severity,
     /// The full path of the key: `["devices", "chiller-1", "address"]`.
     pub path: Vec<String>,
-    pub message: String,
-    pub remedy: String,
+    pub message: Message,
+    pub remedy: Message,
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}; {}", self.path.join("."), self.message, self.remedy)
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for Problem {
+    fn to_message(&self) -> Message {
+        joined!(self.path.join("."), ": ", self.message, "; ", self.remedy)
     }
 }
 
@@ -92,21 +99,21 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
     if let Some(failback) = site.failback.filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX) {
-        let message = format!("{failback:?} is not between {FAILBACK_MIN:?} and {INTERVAL_MAX:?}");
-        findings.error(&["site", "failback"], message, "choose a time in that range, or \"off\"");
+        let message = msg!(not_between, failback, FAILBACK_MIN, INTERVAL_MAX);
+        findings.error(&["site", "failback"], message, msg!(choose_time_in_range_or_off));
     }
     if site.devices.len() > DEVICES_MAX {
-        findings.error(&["devices"], format!("{} devices are more than {DEVICES_MAX}", site.devices.len()), "split the site");
+        findings.error(&["devices"], msg!(too_many_devices, site.devices.len(), DEVICES_MAX), msg!(split_site));
     }
     let tags: usize = site.devices.values().map(|d| d.tags.len()).sum();
     if tags > TAGS_MAX {
-        findings.error(&["devices"], format!("{tags} tags are more than {TAGS_MAX}"), "split the site");
+        findings.error(&["devices"], msg!(too_many_tags, tags, TAGS_MAX), msg!(split_site));
     }
     for (name, segment) in &site.segments {
         findings.within(&["segments", name.as_str()], |f| {
             f.check_text_len("description", "", &segment.description);
             if safeguards::RESERVED.contains(&name.as_str()) {
-                f.error(&[], "the name belongs to alarms of the site itself".into(), "choose another name");
+                f.error(&[], msg!(name_is_reserved_for_system_alarms), msg!(choose_another_name));
             }
         });
     }
@@ -129,30 +136,18 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec
 
 fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
     if !site.segments.contains_key(&device.segment) {
-        findings.error(
-            &["segment"],
-            format!("there is no segment {:?}", device.segment.as_str()),
-            "declare it under [segments] or correct the name",
-        );
+        findings.error(&["segment"], msg!(unknown_segment, format!("{:?}", device.segment.as_str())), msg!(declare_segment));
     }
     findings.check_text_len("description", "", &device.description);
     let has_address = !device.is_computed() && device.python.as_ref().is_none_or(|python| python.link.has_address());
     if has_address && !is_host_port(&device.address) {
-        findings.error(&["address"], format!("{:?} is not host:port", device.address), "write it like \"10.1.0.40:502\"");
+        findings.error(&["address"], msg!(invalid_host_port, format!("{:?}", device.address)), msg!(example_device_address));
     }
     if device.poll < POLL_MIN || device.poll > INTERVAL_MAX {
-        findings.error(
-            &["poll"],
-            format!("{:?} is not between {POLL_MIN:?} and {INTERVAL_MAX:?}", device.poll),
-            "choose an interval in that range",
-        );
+        findings.error(&["poll"], msg!(not_between, device.poll, POLL_MIN, INTERVAL_MAX), msg!(choose_interval_in_that_range));
     }
     if device.timeout.is_zero() || device.timeout > INTERVAL_MAX {
-        findings.error(
-            &["timeout"],
-            format!("{:?} is not between 1ms and {INTERVAL_MAX:?}", device.timeout),
-            "choose a time-out in that range",
-        );
+        findings.error(&["timeout"], msg!(not_between_1ms_and, device.timeout, INTERVAL_MAX), msg!(choose_timeout_in_that_range));
     }
     for (name, tag) in &device.tags {
         findings.within(&["tags", name.as_str()], |f| tag::check(f, site, device, name, tag));

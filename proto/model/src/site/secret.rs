@@ -85,6 +85,6 @@ mod tests {
             RouteSpec { webhook: Some("https://pager/k3y".into()), template: Some(r#"{"key": "k3y"}"#.into()), ..RouteSpec::default() };
         let site = SiteSpec { routes: [(Name::new("ops").expect("a name"), route)].into(), ..SiteSpec::default() }.redacted();
         assert!(!format!("{site:?}").contains("k3y"));
-        assert!(format!("{:?}", check(&site)).contains("cut short"));
+        assert!(check(&site).iter().any(|problem| problem.message == crate::msg!(webhook_is_redacted)));
     }
 }

@@ -8,6 +8,7 @@
 //! user therefore stays inside its string and cannot add a key or end the message. This module knows only the placeholder names, not the
 //! alarms.
 
+use crate::{Message, joined, msg};
 use std::fmt::Write as _;
 
 /// Maximum nesting of arrays and objects. Chat services use three or four levels.
@@ -46,12 +47,12 @@ impl<'t> Template<'t> {
     ///
     /// # Errors
     /// Returns a message if the text is not valid JSON or has an unknown placeholder.
-    pub fn parse(text: &'t str) -> Result<Self, String> {
+    pub fn parse(text: &'t str) -> Result<Self, Message> {
         let mut scanner = JsonScanner { text, position: 0, literal_start: 0, parts: vec![] };
         scanner.value(0)?;
         scanner.skip_whitespace();
         if scanner.position < text.len() {
-            return Err(scanner.error_here("is behind its end"));
+            return Err(scanner.error_here(msg!(json_trailing_text)));
         }
         Ok(Self { parts: scanner.parts, rest: text.get(scanner.literal_start..).unwrap_or_default() })
     }
@@ -88,20 +89,20 @@ struct JsonScanner<'t> {
 }
 
 impl<'t> JsonScanner<'t> {
-    fn value(&mut self, depth: usize) -> Result<(), String> {
+    fn value(&mut self, depth: usize) -> Result<(), Message> {
         if depth > DEPTH_MAX {
-            return Err(format!("lists and tables are more than {DEPTH_MAX} deep"));
+            return Err(msg!(json_too_deep, DEPTH_MAX));
         }
         self.skip_whitespace();
         match self.peek() {
             Some(b'{') => self.elements(b'}', |scanner| {
                 scanner.skip_whitespace();
                 if !scanner.consume(b'"') {
-                    return Err(scanner.error_here("is where a key in quotes should be"));
+                    return Err(scanner.error_here(msg!(json_key_expected)));
                 }
                 scanner.string()?;
                 scanner.skip_whitespace();
-                if scanner.consume(b':') { scanner.value(depth + 1) } else { Err(scanner.error_here("is where a colon should be")) }
+                if scanner.consume(b':') { scanner.value(depth + 1) } else { Err(scanner.error_here(msg!(json_colon_expected))) }
             }),
             Some(b'[') => self.elements(b']', |scanner| scanner.value(depth + 1)),
             Some(b'"') => {
@@ -113,7 +114,7 @@ impl<'t> JsonScanner<'t> {
     }
 
     /// Scans the comma-separated elements of an array or an object, including the brackets.
-    fn elements(&mut self, end: u8, mut element: impl FnMut(&mut Self) -> Result<(), String>) -> Result<(), String> {
+    fn elements(&mut self, end: u8, mut element: impl FnMut(&mut Self) -> Result<(), Message>) -> Result<(), Message> {
         self.position += 1;
         self.skip_whitespace();
         if self.consume(end) {
@@ -126,47 +127,47 @@ impl<'t> JsonScanner<'t> {
                 return Ok(());
             }
             if !self.consume(b',') {
-                return Err(self.error_here("is where a comma or an end should be"));
+                return Err(self.error_here(msg!(json_comma_expected)));
             }
         }
     }
 
     /// Scans a string, starting after its opening quote.
-    fn string(&mut self) -> Result<(), String> {
+    fn string(&mut self) -> Result<(), Message> {
         loop {
             match self.peek() {
-                None => return Err("a text has no end".to_owned()),
+                None => return Err(msg!(json_string_not_terminated)),
                 Some(b'"') => {
                     self.position += 1;
                     return Ok(());
                 }
                 Some(b'\\') => self.escaped()?,
                 Some(b'{') => self.placeholder()?,
-                Some(..b' ') => return Err("a text has a line end or another such letter in it; write \\n".to_owned()),
+                Some(..b' ') => return Err(msg!(json_control_character)),
                 Some(_) => self.position += 1,
             }
         }
     }
 
-    fn escaped(&mut self) -> Result<(), String> {
+    fn escaped(&mut self) -> Result<(), Message> {
         let rest = self.text.as_bytes().get(self.position + 1..).unwrap_or_default();
         self.position += match rest {
             [b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
             [b'u', hex @ ..] if hex.iter().take(4).filter(|byte| byte.is_ascii_hexdigit()).count() == 4 => 6,
-            _ => return Err(self.error_here("is no letter that a backslash may stand before")),
+            _ => return Err(self.error_here(msg!(json_invalid_escape))),
         };
         Ok(())
     }
 
     /// Records a lowercase word in braces as a placeholder. Any other brace is literal text.
-    fn placeholder(&mut self) -> Result<(), String> {
+    fn placeholder(&mut self) -> Result<(), Message> {
         let (literal, rest) =
             (self.text.get(self.literal_start..self.position).unwrap_or_default(), self.text.get(self.position + 1..).unwrap_or_default());
         self.position += 1;
         let is_word = |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         let Some(word) = rest.split_once('}').map(|(word, _)| word).filter(is_word) else { return Ok(()) };
         let Some(name) = Self::names().find(|name| *name == word) else {
-            return Err(format!("nobody knows {{{word}}}; there are {{{}}}", Self::names().collect::<Vec<_>>().join("}, {")));
+            return Err(msg!(unknown_placeholder, word, Self::names().collect::<Vec<_>>().join("}, {")));
         };
         self.parts.push((literal, name));
         self.position += word.len() + 1;
@@ -179,12 +180,12 @@ impl<'t> JsonScanner<'t> {
     }
 
     /// Scans a number, `true`, `false` or `null`.
-    fn scalar(&mut self) -> Result<(), String> {
+    fn scalar(&mut self) -> Result<(), Message> {
         let rest = self.text.get(self.position..).unwrap_or_default();
         let end = rest.find(|ch: char| !ch.is_ascii_alphanumeric() && !"+-.".contains(ch)).unwrap_or(rest.len());
         let word = rest.get(..end).unwrap_or_default();
         if !matches!(word, "true" | "false" | "null") && !is_number(word) {
-            return Err(self.error_here("is no value"));
+            return Err(self.error_here(msg!(json_value_expected)));
         }
         self.position += end;
         Ok(())
@@ -206,9 +207,9 @@ impl<'t> JsonScanner<'t> {
         is_next
     }
 
-    fn error_here(&self, message: &str) -> String {
+    fn error_here(&self, message: Message) -> Message {
         let rest: String = self.text.get(self.position..).unwrap_or_default().chars().take(20).collect();
-        if rest.is_empty() { "it ends too early".to_owned() } else { format!("{rest:?} {message}") }
+        if rest.is_empty() { msg!(json_ends_early) } else { joined!(format!("{rest:?} "), message) }
     }
 }
 
@@ -246,14 +247,14 @@ mod tests {
             ("", "it ends too early"),
             ("{text}", "\"text}\" is where a key in quotes should be"),
             (r#"{"text": {text}}"#, "\"text}}\" is where a key"),
-            (r#"{"text": "{txt}"}"#, "nobody knows {txt}; there are {key}, {site}"),
+            (r#"{"text": "{txt}"}"#, "unknown placeholder {txt}; the placeholders are {key}, {site}"),
             (r#"{"text": "x",}"#, "\"}\" is where a key in quotes should be"),
-            (r#"{"text": "x"} x"#, "\"x\" is behind its end"),
+            (r#"{"text": "x"} x"#, "\"x\" follows the end of the JSON value"),
             (r#"{"text" "x"}"#, "\"\\\"x\\\"}\" is where a colon"),
-            (r#"{"text": "x"#, "a text has no end"),
-            ("[\"a\nb\"]", "a text has a line end"),
-            (r#"["\x"]"#, "\"\\\\x\\\"]\" is no letter that"),
-            ("[01]", "\"01]\" is no value"),
+            (r#"{"text": "x"#, "a string is not terminated"),
+            ("[\"a\nb\"]", "a string contains a line break"),
+            (r#"["\x"]"#, "\"\\\\x\\\"]\" is not a valid escape"),
+            ("[01]", "\"01]\" is not a JSON value"),
         ];
         for (template, expected) in cases {
             let message = Template::parse(template).expect_err(template);

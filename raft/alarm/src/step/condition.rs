@@ -2,8 +2,8 @@
 
 use super::{Step, automatic};
 use crate::{Ack, AlarmReport, Attribution, Condition, Quality, Transition};
-use labkeeper_model::Value;
 use labkeeper_model::site::Priority;
+use labkeeper_model::{Message, Value};
 use std::time::Duration;
 
 /// A condition that lasted for less than this is fleeting: too short for an operator to look at.
@@ -46,7 +46,7 @@ impl Step<'_> {
     }
 
     /// Marks the quality as bad. The condition keeps its state, because missing data shows neither that it has ended nor that it has begun.
-    fn set_quality_bad(&mut self, cause: String) {
+    fn set_quality_bad(&mut self, cause: Message) {
         if self.alarm.quality == Quality::Good {
             self.alarm.quality = Quality::Bad { cause: cause.clone(), since: self.now };
             self.write(Transition::Quality, automatic(cause));

@@ -7,7 +7,7 @@ mod overrides;
 mod time;
 
 use crate::{Alarm, AlarmReport, Attribution, Event, JournalRow, Refusal, Rules, StepOutcome, Transition};
-use labkeeper_model::Timestamp;
+use labkeeper_model::{Message, Timestamp};
 
 impl Alarm {
     /// Applies an owner's report at most once. An owner that does not know whether a report was applied sends it again with the same time.
@@ -87,6 +87,6 @@ impl Step<'_> {
 }
 
 /// Returns an attribution with a text but without an actor, for an automatic change.
-fn automatic(text: impl Into<String>) -> Attribution {
+fn automatic(text: impl Into<Message>) -> Attribution {
     Attribution { actor: String::new(), text: text.into() }
 }

@@ -13,7 +13,7 @@ impl Step<'_> {
         if self.alarm.ack != Ack::Unacked {
             return Ok(());
         }
-        if self.rules.needs_comment && by.text.trim().is_empty() {
+        if self.rules.needs_comment && by.text.as_str().trim().is_empty() {
             return Err(Refusal::CommentNeeded);
         }
         self.alarm.ack = self.acked(by.actor.clone());
@@ -28,7 +28,8 @@ impl Step<'_> {
 
     pub(super) fn shelve(&mut self, until: Option<Timestamp>, by: Attribution) -> Result<(), Refusal> {
         let latest = self.now.saturating_add(self.rules.max_shelve);
-        let shelf = Shelf { until: until.unwrap_or(latest), one_shot: until.is_none(), by: by.actor.clone(), reason: by.text.clone() };
+        let shelf =
+            Shelf { until: until.unwrap_or(latest), one_shot: until.is_none(), by: by.actor.clone(), reason: by.text.as_str().to_owned() };
         if !self.rules.shelvable {
             return Err(Refusal::NotShelvable);
         }
@@ -64,7 +65,7 @@ impl Step<'_> {
         if self.alarm.overrides.out_of_service.is_some() {
             return Ok(());
         }
-        let request = OutOfService { since: self.now, by: by.actor.clone(), reason: by.text.clone() };
+        let request = OutOfService { since: self.now, by: by.actor.clone(), reason: by.text.as_str().to_owned() };
         let is_pending = |earlier: &OutOfService| self.now.saturating_since(earlier.since) < SECOND_PERSON_WITHIN;
         let earlier = self.alarm.overrides.out_of_service_request.clone().filter(is_pending);
         match earlier {
@@ -106,12 +107,12 @@ impl Step<'_> {
     }
 
     pub(super) fn comment(&mut self, by: Attribution) -> Result<(), Refusal> {
-        if by.text.trim().is_empty() {
+        if by.text.as_str().trim().is_empty() {
             return Err(Refusal::ReasonNeeded);
         }
         // A client that does not know whether its comment was applied sends it again.
         let last = self.alarm.comments.last();
-        let is_retry = last.is_some_and(|last| last.by == by.actor && last.text == by.text && last.occurrence == self.alarm.occurrence);
+        let is_retry = last.is_some_and(|last| last.by == by.actor && by.text == last.text && last.occurrence == self.alarm.occurrence);
         if !is_retry {
             self.store_comment(&by);
             self.write(Transition::Comment, by);
@@ -120,10 +121,11 @@ impl Step<'_> {
     }
 
     fn store_comment(&mut self, by: &Attribution) {
-        if by.text.is_empty() {
+        if by.text.as_str().is_empty() {
             return;
         }
-        let comment = Comment { time: self.now, occurrence: self.alarm.occurrence, by: by.actor.clone(), text: by.text.clone() };
+        let comment =
+            Comment { time: self.now, occurrence: self.alarm.occurrence, by: by.actor.clone(), text: by.text.as_str().to_owned() };
         self.alarm.comments.push(comment);
         let excess = self.alarm.comments.len().saturating_sub(COMMENTS_MAX);
         self.alarm.comments.drain(..excess);
@@ -131,5 +133,5 @@ impl Step<'_> {
 }
 
 fn require_reason(by: &Attribution) -> Result<(), Refusal> {
-    if by.text.trim().is_empty() { Err(Refusal::ReasonNeeded) } else { Ok(()) }
+    if by.text.as_str().trim().is_empty() { Err(Refusal::ReasonNeeded) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 
 use super::{Step, automatic};
 use crate::{Ack, Condition, Transition};
-use labkeeper_model::Timestamp;
+use labkeeper_model::{Message, Timestamp, msg};
 
 impl Step<'_> {
     pub(super) fn suppress(&mut self, suppressed: bool) {
@@ -12,9 +12,9 @@ impl Step<'_> {
         }
         self.alarm.overrides.rule = suppressed;
         if suppressed {
-            self.write(Transition::Suppressed, automatic("its rule is true"));
+            self.write(Transition::Suppressed, automatic(msg!(suppression_true)));
         } else {
-            self.end_suppression("its rule is false");
+            self.end_suppression(msg!(suppression_false));
         }
     }
 
@@ -23,17 +23,17 @@ impl Step<'_> {
         let is_active_or_suppressed = self.alarm.condition.is_active() || self.alarm.overrides.takeover_until.is_some();
         if !is_active_or_suppressed && until > self.now {
             self.alarm.overrides.takeover_until = Some(until);
-            self.write(Transition::Suppressed, automatic("a takeover is under way"));
+            self.write(Transition::Suppressed, automatic(msg!(takeover_in_progress)));
         }
     }
 
     pub(super) fn end_takeover(&mut self) {
         if self.alarm.overrides.takeover_until.take().is_some() {
-            self.end_suppression("the takeover is over");
+            self.end_suppression(msg!(takeover_ended));
         }
     }
 
-    fn end_suppression(&mut self, reason: &str) {
+    fn end_suppression(&mut self, reason: Message) {
         self.write(Transition::Unsuppressed, automatic(reason));
         self.restart_after_override();
     }

@@ -2,7 +2,7 @@
 
 use super::{Step, automatic};
 use crate::{Ack, Alarm, Attribution, Condition, Quality, Rules, Transition};
-use labkeeper_model::Timestamp;
+use labkeeper_model::{Timestamp, msg};
 
 /// The kinds of timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,14 +82,14 @@ impl Step<'_> {
         let Some(episode) = self.alarm.chatter.episode.as_mut() else { return };
         let cycles = std::mem::take(&mut episode.cycles);
         episode.rows = episode.rows.saturating_add(1);
-        self.write(Transition::Chattering, automatic(format!("{cycles} times")));
+        self.write(Transition::Chattering, automatic(msg!(chattered, cycles)));
     }
 
     /// Ends the episode, and sets the condition to the state that the owner last reported.
     fn end_chatter_episode(&mut self) {
         let Some(episode) = self.alarm.chatter.episode.take() else { return };
         if episode.cycles > 0 {
-            self.write(Transition::Chattering, automatic(format!("{} times, then calm", episode.cycles)));
+            self.write(Transition::Chattering, automatic(msg!(chattered_then_stable, episode.cycles)));
         }
         if !episode.active {
             self.return_to_normal();

@@ -5,7 +5,7 @@ use super::{AccessOp, Credential, Identity};
 use crate::reply::Rejection;
 use crate::{AlarmOp, ClientRequest, ControlOp, FeatureLevel, InterlockOp, LogCommand, Machine, Operation, RampOp};
 use labkeeper_model::access::{AccessTarget, Permission, Role};
-use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value};
+use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value, msg};
 use std::time::Duration;
 
 /// The longest shelving time for which the `acknowledge` permission is enough: one shift.
@@ -28,14 +28,14 @@ impl Machine {
     pub(crate) fn identify_caller(&self, request: &ClientRequest, now: Timestamp) -> Result<Option<Identity<'_>>, Rejection> {
         let message = match (&request.caller, &request.operation) {
             (Some(caller), _) => return self.identify(&caller.authentication, now).map(Some),
-            (None, Operation::Access(_) | Operation::Countersign(_)) => "this is only done under a proven name",
+            (None, Operation::Access(_) | Operation::Countersign(_)) => msg!(authentication_needed),
             // These operations are the last step of a procedure that a node runs after a `Permit`. A revocation must not leave the
             // procedure half done.
             (None, Operation::RemoveNode { .. } | Operation::RaiseFeatureLevel { .. }) => return Ok(None),
             // This is the leader's own correction. On a site that requires authentication, a client's request always carries its
             // credential.
             (None, Operation::CorrectTime { .. }) => return Ok(None),
-            (None, _) if self.requires_auth() => "the site is closed, and no token came with this",
+            (None, _) if self.requires_auth() => msg!(token_missing),
             (None, _) => return Ok(None),
         };
         Err(Rejection::new(ErrorCode::ProofNeeded, message))
@@ -148,7 +148,7 @@ impl Machine {
         let own_account_or_admin =
             |user: Option<&Name>| match caller.credential.filter(|credential| user.is_some() && credential.user.as_ref() == user) {
                 Some(session) if session.is_session() => Ok(()),
-                Some(_) => admin().map_err(|_| Rejection::new(ErrorCode::Forbidden, "a token cannot do this: log in with your password")),
+                Some(_) => admin().map_err(|_| Rejection::new(ErrorCode::Forbidden, msg!(password_needed))),
                 None => admin(),
             };
         match op {
@@ -174,7 +174,7 @@ impl Machine {
     fn check_not_last_admin(&self, caller: &Identity<'_>, name: &Name) -> Result<(), Rejection> {
         let admins = self.access.users.iter().filter(|(_, user)| !user.disabled && user.grants.contains(&Role::Admin.into()));
         if caller.credential.is_some() && admins.map(|(admin, _)| admin).eq([name]) {
-            return Err(Rejection::new(ErrorCode::LastAdmin, format!("{name} is the only admin")));
+            return Err(Rejection::new(ErrorCode::LastAdmin, msg!(only_admin, name)));
         }
         Ok(())
     }
@@ -188,8 +188,8 @@ fn device_target(name: &str) -> AccessTarget {
 fn check_recent_login(caller: &Identity<'_>, now: Timestamp) -> Result<(), Rejection> {
     let message = match caller.credential.filter(|credential| credential.is_session()) {
         Some(session) if now.saturating_since(session.created) <= RECENT_LOGIN_MAX => return Ok(()),
-        Some(_) => format!("{} logged in more than {} minutes ago: log in again", caller.name, RECENT_LOGIN_MAX.as_secs() / 60),
-        None => "it takes two people, and only a password shows that a person is there".to_owned(),
+        Some(_) => msg!(login_too_old, caller.name, RECENT_LOGIN_MAX.as_secs() / 60),
+        None => msg!(password_login_needed),
     };
     Err(Rejection::new(ErrorCode::CannotCountersign, message))
 }

@@ -8,7 +8,8 @@ use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection};
 use crate::{FeatureLevel, Machine, text};
 use labkeeper_model::access::{CredentialId, Grant};
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::message::Argument;
+use labkeeper_model::{ErrorCode, Message, Name, Timestamp, msg};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,9 +112,9 @@ impl Credential {
         }
     }
 
-    pub(super) fn describe(&self) -> String {
-        let owner = self.user.as_ref().map_or("the site", Name::as_str);
-        self.label.as_ref().map_or_else(|| format!("{owner}'s session"), |label| format!("{owner}'s token {label}"))
+    pub(super) fn describe(&self) -> Message {
+        let owner = self.user.as_ref().map_or_else(|| msg!(the_site), Name::to_message);
+        self.label.as_ref().map_or_else(|| msg!(session_of, owner), |label| msg!(token_of, owner, label))
     }
 }
 
@@ -127,13 +128,13 @@ impl Machine {
         lifetime: Duration,
     ) -> ChangeResult {
         if lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
-            return Err(Rejection::new(ErrorCode::BadTokenTime, format!("a token cannot last for {}", format_lifetime(lifetime))));
+            return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(invalid_token_lifetime, format_lifetime(lifetime))));
         }
         self.check_token_grants(user.as_ref(), &grants)?;
-        check_capacity("tokens", self.valid_credentials().filter(|other| !other.is_session()).count(), TOKENS_MAX)?;
-        let permissions = if grants.is_empty() { "what its person may".to_owned() } else { describe_grants(&grants) };
+        check_capacity(msg!(tokens), self.valid_credentials().filter(|other| !other.is_session()).count(), TOKENS_MAX)?;
+        let permissions = if grants.is_empty() { msg!(permissions_of_user) } else { describe_grants(&grants) };
         let token = Credential { digest, user, label: Some(label), grants, ..Credential::default() };
-        let detail = format!("made {} for {}: {permissions}", token.describe(), format_lifetime(lifetime));
+        let detail = msg!(token_created, token.describe(), format_lifetime(lifetime), permissions);
         self.issue_credential(token, lifetime)?;
         Ok(Some(detail))
     }
@@ -141,14 +142,11 @@ impl Machine {
     fn check_token_grants(&self, user: Option<&Name>, grants: &[Grant]) -> Result<(), Rejection> {
         self.check_grants(grants, &[])?;
         let problem = match user {
-            None => grants.is_empty().then(|| "a token that is nobody's needs grants of its own".to_owned()),
-            Some(name) if self.user(name)?.disabled => Some(format!("{name} is disabled")),
+            None => grants.is_empty().then(|| msg!(token_needs_grants)),
+            Some(name) if self.user(name)?.disabled => Some(msg!(user_disabled, name)),
             Some(name) => {
                 let user_grants = &self.user(name)?.grants;
-                grants
-                    .iter()
-                    .find(|grant| !grant.is_covered_by(user_grants, &self.site))
-                    .map(|grant| format!("{grant} is more than {name} may"))
+                grants.iter().find(|grant| !grant.is_covered_by(user_grants, &self.site)).map(|grant| msg!(grant_exceeds_user, grant, name))
             }
         };
         problem.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::BadGrant, message)))
@@ -163,7 +161,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         if !self.user(name).is_ok_and(|user| user.password.is_some() && user.revision == revision && !user.disabled) {
-            return Err(Rejection::new(ErrorCode::LoginFailed, "the name or the password is wrong"));
+            return Err(Rejection::new(ErrorCode::LoginFailed, msg!(login_failed)));
         }
         let id = CredentialId::from_digest(&digest);
         if self.access.credentials.get(&id).is_some_and(|stored| stored.digest == digest) {
@@ -178,7 +176,7 @@ impl Machine {
                 actor: name.as_str(),
                 action: "login",
                 target: name.as_str(),
-                detail: format!("session {id}"),
+                detail: msg!(login_session, id),
                 reason: "",
             });
             Ok::<_, Rejection>(())
@@ -196,7 +194,7 @@ impl Machine {
         let now = self.time;
         let credentials = &mut self.access.credentials;
         if credentials.contains_key(&id) {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("there is a token {id} already")));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(token_exists, id)));
         }
         let mut ended: Vec<_> =
             credentials.values().filter(|other| !other.is_valid(now)).map(|other| (other.ends_at(), other.id())).collect();
@@ -212,13 +210,13 @@ impl Machine {
 
     pub(super) fn revoke_credential(&mut self, id: CredentialId) -> ChangeResult {
         if !self.access.credentials.contains_key(&id) {
-            return Err(Rejection::new(ErrorCode::UnknownToken, format!("the site has no token {id}")));
+            return Err(Rejection::new(ErrorCode::UnknownToken, msg!(unknown_token_id, id)));
         }
         let (now, level) = (self.time, self.feature_level);
         let credential = self.access.credentials.get_mut(&id).filter(|credential| credential.can_be_revoked(now, level));
         Ok(credential.map(Arc::make_mut).map(|credential| {
             credential.revoked = Some(now);
-            format!("revoked {}", credential.describe())
+            msg!(revoked, credential.describe())
         }))
     }
 
@@ -244,7 +242,7 @@ impl Machine {
     pub(super) fn mark_exposed(&mut self, id: CredentialId, from: &str) {
         let Some(credential) = self.valid_credential_mut(id).filter(|credential| !credential.exposed) else { return };
         credential.exposed = true;
-        let detail = format!("exposed: {} came from {from} in a way that others can read", credential.describe());
+        let detail = msg!(credential_exposed, credential.describe(), from);
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "token", target: &id.to_string(), detail, reason: "" });
     }
 
@@ -257,6 +255,6 @@ impl Machine {
     }
 }
 
-fn format_lifetime(lifetime: Duration) -> String {
-    if lifetime.as_secs() < 2 * DAY_S { text::duration(lifetime) } else { format!("{} days", lifetime.as_secs() / DAY_S) }
+fn format_lifetime(lifetime: Duration) -> Message {
+    if lifetime.as_secs() < 2 * DAY_S { text::duration(lifetime).into() } else { msg!(days, lifetime.as_secs() / DAY_S) }
 }

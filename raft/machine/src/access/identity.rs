@@ -6,7 +6,7 @@ use crate::Machine;
 use crate::reply::Rejection;
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission, Role, allows};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{ErrorCode, Message, Timestamp, joined, msg};
 
 /// A client that has authenticated to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,13 +67,14 @@ impl Identity<'_> {
         if self.has_permission(permission, target) {
             return Ok(());
         }
-        let caller = self.credential.filter(|credential| !credential.is_session()).map_or_else(|| self.name.clone(), Credential::describe);
+        let caller =
+            self.credential.filter(|credential| !credential.is_session()).map_or_else(|| self.name.as_str().into(), Credential::describe);
         let target = match target {
-            AccessTarget::Site => " on the whole site".to_owned(),
-            AccessTarget::Anywhere => String::new(),
-            AccessTarget::Scope(scope) => format!(" on {scope}"),
+            AccessTarget::Site => msg!(on_whole_site),
+            AccessTarget::Anywhere => Message::default(),
+            AccessTarget::Scope(scope) => msg!(on_scope, scope),
         };
-        Err(Rejection::new(ErrorCode::Forbidden, format!("{caller} lacks the right `{permission}`{target}")))
+        Err(Rejection::new(ErrorCode::Forbidden, msg!(permission_missing, caller, permission, target)))
     }
 
     /// Returns the effective grants, for display.
@@ -136,15 +137,15 @@ impl Machine {
 }
 
 fn unknown_token() -> Rejection {
-    Rejection::new(ErrorCode::BadToken, "the site knows no such token")
+    Rejection::new(ErrorCode::BadToken, msg!(unknown_token))
 }
 
 fn check_valid(credential: &Credential, now: Timestamp) -> Result<(), Rejection> {
     let end_reason = match credential.revoked {
-        Some(_) => "was revoked",
+        Some(_) => msg!(credential_revoked),
         None if credential.is_valid(now) => return Ok(()),
-        None if credential.ends_at() < credential.expires => "was idle for too long",
-        None => "has run out",
+        None if credential.ends_at() < credential.expires => msg!(credential_idle),
+        None => msg!(credential_expired),
     };
-    Err(Rejection::new(ErrorCode::TokenEnded, format!("{} {end_reason}", credential.describe())))
+    Err(Rejection::new(ErrorCode::TokenEnded, joined!(credential.describe(), " ", end_reason)))
 }

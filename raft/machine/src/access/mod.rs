@@ -32,7 +32,7 @@ pub use users::{USERS_MAX, User};
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::access::CredentialId;
-use labkeeper_model::{ErrorCode, Name, NodeId, Timestamp};
+use labkeeper_model::{ErrorCode, Message, Name, NodeId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -128,10 +128,6 @@ impl Machine {
     }
 }
 
-fn check_capacity(item_kind: &str, count: usize, max: usize) -> Result<(), Rejection> {
-    if count < max {
-        Ok(())
-    } else {
-        Err(Rejection::new(ErrorCode::TooLarge, format!("a site has {max} {item_kind} at most: remove some")))
-    }
+fn check_capacity(item_kind: Message, count: usize, max: usize) -> Result<(), Rejection> {
+    if count < max { Ok(()) } else { Err(Rejection::new(ErrorCode::TooLarge, msg!(capacity_reached, max, item_kind))) }
 }

@@ -7,7 +7,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::access::{CredentialId, Grant};
-use labkeeper_model::{ErrorCode, Name};
+use labkeeper_model::{ErrorCode, Message, Name, msg};
 use std::time::Duration;
 
 /// An operation on users, tokens, secrets or the authentication setting. It needs an authenticated caller even on a site without
@@ -81,7 +81,7 @@ impl AccessOp {
 }
 
 /// The result of an access operation: a description of the change, or `None` if the state was already as requested.
-pub(super) type ChangeResult = Result<Option<String>, Rejection>;
+pub(super) type ChangeResult = Result<Option<Message>, Rejection>;
 
 impl Machine {
     pub(crate) fn access_op(&mut self, op: AccessOp, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
@@ -90,18 +90,16 @@ impl Machine {
         let needs_secured_site =
             matches!(op, AccessOp::EnableAuth | AccessOp::AddUser { .. } | AccessOp::CreateToken { .. } | AccessOp::SetSecret { .. });
         if needs_secured_site && !self.keys().is_secured() {
-            return Err(Rejection::new(ErrorCode::NotSecured, "whoever reaches a node can still speak as one, and so as anybody"));
+            return Err(Rejection::new(ErrorCode::NotSecured, msg!(secure_site_first)));
         }
         let (action, target, _) = op.audit_fields();
         let caller_credential = self.audit_identity.as_ref().and_then(|identity| identity.credential);
         let is_logout = matches!(op, AccessOp::Revoke { id } if Some(id) == caller_credential);
         let admins_before = (!is_logout && !self.keys.invites.is_empty()).then(|| self.count_admins());
         let change = match op {
-            AccessOp::DisableAuth if reason.trim().is_empty() => {
-                Err(Rejection::new(ErrorCode::ReasonNeeded, "opening a site needs a reason"))
-            }
-            AccessOp::DisableAuth => Ok(std::mem::replace(&mut self.access.auth_required, false).then(|| "closed -> open".to_owned())),
-            AccessOp::EnableAuth => Ok((!std::mem::replace(&mut self.access.auth_required, true)).then(|| "open -> closed".to_owned())),
+            AccessOp::DisableAuth if reason.trim().is_empty() => Err(Rejection::new(ErrorCode::ReasonNeeded, msg!(opening_needs_reason))),
+            AccessOp::DisableAuth => Ok(std::mem::replace(&mut self.access.auth_required, false).then(|| msg!(site_opened))),
+            AccessOp::EnableAuth => Ok((!std::mem::replace(&mut self.access.auth_required, true)).then(|| msg!(site_closed))),
             AccessOp::AddUser { name, grants, password } => self.add_user(name, grants, password),
             AccessOp::SetGrants { name, grants } => self.set_grants(&name, grants),
             AccessOp::SetPassword { name, password } => self.set_password(&name, password),
@@ -131,7 +129,7 @@ impl Machine {
         let RequestOrigin { actor, reason, .. } = origin;
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        self.write_audit(AuditEvent { actor, action: "permit", target: &truncate(target, TARGET_LEN_MAX), detail: call, reason });
+        self.write_audit(AuditEvent { actor, action: "permit", target: &truncate(target, TARGET_LEN_MAX), detail: call.into(), reason });
         Ok(Reply::Done)
     }
 }

@@ -7,7 +7,7 @@ use crate::Machine;
 use crate::documents::{Content, DocumentChange, DocumentKind};
 use crate::reply::Rejection;
 use labkeeper_model::access::{AccessTarget, Permission};
-use labkeeper_model::{Name, Scope, TagPath};
+use labkeeper_model::{Name, Scope, TagPath, msg};
 
 /// Returns the tag and the line of each row.
 fn rows(content: Option<&Content>) -> Vec<(TagPath, &str)> {
@@ -33,9 +33,9 @@ impl Machine {
         let unchanged = old.iter().zip(&new).take_while(|(before, after)| before == after).count();
         let longer = if new.len() > old.len() { &new } else { &old };
         let Some((tag, _)) = longer.get(unchanged) else { return Ok(()) };
-        caller.require(Permission::Operate, &target(tag)).map_err(|refusal| {
-            Rejection::new(refusal.code, format!("this changes the row of {tag} in preset {}, and {}", change.name, refusal.message))
-        })
+        caller
+            .require(Permission::Operate, &target(tag))
+            .map_err(|refusal| Rejection::new(refusal.code, msg!(preset_row_forbidden, tag, change.name, refusal.message)))
     }
 
     /// Returns a row's device. If the segment has no such device, returns the segment, so that its operators can remove the row.

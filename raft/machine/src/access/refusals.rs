@@ -4,7 +4,7 @@
 use crate::Machine;
 use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR, TARGET_LEN_MAX};
 use crate::text::truncate;
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{ErrorCode, Timestamp, msg};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -73,18 +73,19 @@ impl Machine {
             let identity = AuditIdentity::new(actor, auth_method, from);
             let actor = identity.actor.clone();
             let target = truncate(call.clone(), TARGET_LEN_MAX);
-            let detail = if *count > 1 { format!("{}, {count} times", code.name()) } else { code.name().to_owned() };
+            let detail = if *count > 1 { msg!(refused_repeatedly, code.name(), count) } else { code.name().into() };
             let event = AuditEvent { actor: &actor, action: "refusal", target: &target, detail, reason: "" };
             self.with_audit_identity(identity, |machine| machine.audit_refusal(event, *code));
         }
     }
 
     pub(super) fn summarize_refusals(&mut self) {
-        let unauthenticated = (self.access.unauthenticated_refusals.close(self.time), "strangers", ErrorCode::ProofNeeded);
-        let authenticated = (self.access.authenticated_refusals.close(self.time), "proven names", ErrorCode::Forbidden);
+        let unauthenticated =
+            (self.access.unauthenticated_refusals.close(self.time), msg!(unauthenticated_clients), ErrorCode::ProofNeeded);
+        let authenticated = (self.access.authenticated_refusals.close(self.time), msg!(authenticated_clients), ErrorCode::Forbidden);
         for (omitted, clients, code) in [unauthenticated, authenticated] {
             if omitted > 0 {
-                let detail = format!("further refusals of {clients} within a minute: {omitted}");
+                let detail = msg!(further_refusals, clients, omitted);
                 self.audit_refusal(AuditEvent { actor: SYSTEM_ACTOR, action: "refusal", target: "site", detail, reason: "" }, code);
             }
         }

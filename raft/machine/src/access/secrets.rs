@@ -5,7 +5,7 @@ use super::operation::ChangeResult;
 use crate::Machine;
 use crate::reply::Rejection;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
 use std::sync::Arc;
 
 /// Maximum number of secrets. It allows a few for each route, sink and broker. Together they take at most 2 MB.
@@ -27,25 +27,19 @@ pub struct Secret {
 impl Machine {
     pub(super) fn set_secret(&mut self, name: Name, encrypted: Vec<u8>, actor: &str) -> ChangeResult {
         if encrypted.len() > ENCRYPTED_LEN_MAX {
-            return Err(Rejection::new(
-                ErrorCode::TooLarge,
-                format!("sealed, {name} has {} bytes, more than {ENCRYPTED_LEN_MAX}", encrypted.len()),
-            ));
+            return Err(Rejection::new(ErrorCode::TooLarge, msg!(secret_too_large, name, encrypted.len(), ENCRYPTED_LEN_MAX)));
         }
-        check_capacity("secrets", self.access.secrets.keys().filter(|other| **other != name).count(), SECRETS_MAX)?;
+        check_capacity(msg!(secrets), self.access.secrets.keys().filter(|other| **other != name).count(), SECRETS_MAX)?;
         let previous = self.access.secrets.insert(name, Arc::new(Secret { encrypted, by: actor.to_owned(), set_at: self.time }));
-        Ok(Some(if previous.is_some() { "replaced" } else { "set" }.to_owned()))
+        Ok(Some(if previous.is_some() { msg!(secret_replaced) } else { msg!(secret_set) }))
     }
 
     pub(super) fn remove_secret(&mut self, name: &Name) -> ChangeResult {
         if self.site.secrets().any(|named| named == name) {
-            return Err(Rejection::new(
-                ErrorCode::SecretInUse,
-                format!("version {} of the site names the secret {name}", self.site_version),
-            ));
+            return Err(Rejection::new(ErrorCode::SecretInUse, msg!(secret_in_use, self.site_version, name)));
         }
         self.access.secrets.remove(name).ok_or_else(|| unknown_secret(name))?;
-        Ok(Some("removed".to_owned()))
+        Ok(Some(msg!(secret_removed)))
     }
 
     /// Rejects a configuration that refers to a secret that is not set. Otherwise the mistake would show only when a notification has to be
@@ -56,5 +50,5 @@ impl Machine {
 }
 
 fn unknown_secret(name: &Name) -> Rejection {
-    Rejection::new(ErrorCode::UnknownSecret, format!("the site has no secret {name}"))
+    Rejection::new(ErrorCode::UnknownSecret, msg!(unknown_secret, name))
 }

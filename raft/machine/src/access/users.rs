@@ -7,7 +7,8 @@ use crate::audit::SYSTEM_ACTOR;
 use crate::reply::Rejection;
 use crate::text::check_len;
 use labkeeper_model::access::{GRANTS_MAX, Grant};
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::message::Argument;
+use labkeeper_model::{ErrorCode, Message, Name, Timestamp, joined, msg};
 use std::sync::Arc;
 
 /// Maximum number of users: enough for an institute. A user takes 300 bytes, 2 KB at most.
@@ -34,12 +35,12 @@ pub struct User {
 impl Machine {
     pub(super) fn add_user(&mut self, name: Name, grants: Vec<Grant>, password: Option<String>) -> ChangeResult {
         if self.access.users.contains_key(&name) || name.as_str() == SYSTEM_ACTOR {
-            return Err(Rejection::new(ErrorCode::PersonExists, format!("the name {name} is taken")));
+            return Err(Rejection::new(ErrorCode::PersonExists, msg!(user_name_taken, name)));
         }
-        check_capacity("people", self.access.users.len(), USERS_MAX)?;
+        check_capacity(msg!(users), self.access.users.len(), USERS_MAX)?;
         check_len("the password's hash", password.as_deref().unwrap_or(""), HASH_LEN_MAX)?;
         self.check_grants(&grants, &[])?;
-        let detail = format!("added: {}", describe_grants(&grants));
+        let detail = msg!(user_added, describe_grants(&grants));
         let user = User { grants, password, revision: self.applied, disabled: false, source: "local".to_owned(), created: self.time };
         self.access.users.insert(name, Arc::new(user));
         Ok(Some(detail))
@@ -49,7 +50,7 @@ impl Machine {
         self.check_grants(&grants, &self.user(name)?.grants)?;
         let user = self.user_mut(name)?;
         let before = std::mem::replace(&mut user.grants, grants);
-        Ok((before != user.grants).then(|| format!("{} -> {}", describe_grants(&before), describe_grants(&user.grants))))
+        Ok((before != user.grants).then(|| joined!(describe_grants(&before), " -> ", describe_grants(&user.grants))))
     }
 
     pub(super) fn set_password(&mut self, name: &Name, password: String) -> ChangeResult {
@@ -59,31 +60,31 @@ impl Machine {
         let user = self.user_mut(name)?;
         (user.password, user.revision) = (Some(password), revision);
         let ended = self.revoke_user_credentials(name, |credential| credential.is_session() && Some(credential.id()) != caller_credential);
-        Ok(Some(format!("new password; sessions ended: {ended}")))
+        Ok(Some(msg!(password_changed, ended)))
     }
 
     pub(super) fn set_disabled(&mut self, name: &Name, disabled: bool) -> ChangeResult {
         Ok(match (std::mem::replace(&mut self.user_mut(name)?.disabled, disabled), disabled) {
-            (false, true) => Some(format!("disabled; sessions and tokens ended: {}", self.revoke_user_credentials(name, |_| true))),
-            (true, false) => Some("enabled".to_owned()),
+            (false, true) => Some(msg!(user_was_disabled, self.revoke_user_credentials(name, |_| true))),
+            (true, false) => Some(msg!(user_enabled)),
             _ => None,
         })
     }
 
     pub(super) fn remove_user(&mut self, name: &Name) -> ChangeResult {
         self.access.users.remove(name).ok_or_else(|| unknown_user(name))?;
-        Ok(Some(format!("removed; sessions and tokens ended: {}", self.revoke_user_credentials(name, |_| true))))
+        Ok(Some(msg!(user_removed, self.revoke_user_credentials(name, |_| true))))
     }
 
     /// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such a grant is a typo and would allow
     /// nothing.
     pub(super) fn check_grants(&self, grants: &[Grant], existing: &[Grant]) -> Result<(), Rejection> {
         if grants.len() > GRANTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadGrant, format!("{} grants, more than {GRANTS_MAX}: declare a group", grants.len())));
+            return Err(Rejection::new(ErrorCode::BadGrant, msg!(too_many_grants, grants.len(), GRANTS_MAX)));
         }
         let unknown_scope =
             grants.iter().filter(|grant| !existing.contains(grant)).filter_map(Grant::scope).find(|scope| !scope.is_configured(&self.site));
-        unknown_scope.map_or(Ok(()), |scope| Err(Rejection::new(ErrorCode::BadGrant, format!("the site has no {scope}"))))
+        unknown_scope.map_or(Ok(()), |scope| Err(Rejection::new(ErrorCode::BadGrant, msg!(unknown_grant_scope, scope))))
     }
 
     pub(super) fn user(&self, name: &Name) -> Result<&User, Rejection> {
@@ -96,9 +97,9 @@ impl Machine {
 }
 
 fn unknown_user(name: &Name) -> Rejection {
-    Rejection::new(ErrorCode::UnknownPerson, format!("the site has nobody named {name}"))
+    Rejection::new(ErrorCode::UnknownPerson, msg!(unknown_user, name))
 }
 
-pub(super) fn describe_grants(grants: &[Grant]) -> String {
-    if grants.is_empty() { "no rights".to_owned() } else { grants.iter().map(Grant::to_string).collect::<Vec<_>>().join(", ") }
+pub(super) fn describe_grants(grants: &[Grant]) -> Message {
+    if grants.is_empty() { msg!(no_permissions) } else { Message::join(grants.iter().map(Grant::to_message), ", ") }
 }

@@ -9,7 +9,7 @@ use super::Credential;
 use crate::Machine;
 use crate::reply::Effect;
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, NodeId, Timestamp};
+use labkeeper_model::{AlarmId, Message, NodeId, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Machine {
     pub(crate) fn update_exposure_alarm(&mut self, effects: &mut Vec<Effect>) {
         self.access.exposed_nodes.retain(|node| self.nodes.contains_key(node));
         if let Some(alarm) = AlarmId::parse("system/open/site") {
-            let text = "the site is open: whoever reaches a node drives every device, under any name";
+            let text = msg!(site_is_open);
             self.set_internal_alarm(&alarm, self.is_exposed(), Priority::Low, text, effects);
         }
     }
@@ -52,8 +52,8 @@ impl Machine {
         for alarm in self.alarms.ids_with_prefix(TOKEN_EXPIRY_PREFIX).iter().filter(|alarm| !expiring.contains_key(*alarm)) {
             self.set_internal_alarm(alarm, false, Priority::Low, "", effects);
         }
-        for (alarm, text) in &expiring {
-            self.set_internal_alarm(alarm, true, Priority::Low, text, effects);
+        for (alarm, text) in expiring {
+            self.set_internal_alarm(&alarm, true, Priority::Low, text, effects);
         }
     }
 }
@@ -63,7 +63,7 @@ fn warning_starts_at(token: &Credential) -> Option<Timestamp> {
     (!until_warning.is_zero()).then(|| token.created.saturating_add(until_warning))
 }
 
-fn expiry_alarm(token: &Credential) -> Option<(AlarmId, String)> {
-    let text = format!("{} ends within {} days: make its successor, then revoke it", token.describe(), EXPIRY_WARNING.as_secs() / 86_400);
+fn expiry_alarm(token: &Credential) -> Option<(AlarmId, Message)> {
+    let text = msg!(token_expires_soon, token.describe(), EXPIRY_WARNING.as_secs() / 86_400);
     Some((AlarmId::parse(&format!("{TOKEN_EXPIRY_PREFIX}{}", token.id()))?, text))
 }

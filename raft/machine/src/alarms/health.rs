@@ -6,7 +6,7 @@ use super::system::{self, parts};
 use crate::reply::Effect;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Name, NodeId};
+use labkeeper_model::{AlarmId, Message, Name, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -75,10 +75,10 @@ impl Machine {
     }
 
     /// Raises or clears a system alarm. If it is already active, only its text is updated.
-    pub(super) fn set_system_alarm(&mut self, id: &AlarmId, active: bool, text: String, effects: &mut Vec<Effect>) {
-        let text = truncate(text, MESSAGE_LEN_MAX);
-        self.set_internal_alarm(id, active, system::priority(id), &text, effects);
-        if self.active_text(id).is_some_and(|known| known != text)
+    pub(super) fn set_system_alarm(&mut self, id: &AlarmId, active: bool, text: impl Into<Message>, effects: &mut Vec<Effect>) {
+        let text = self.stored(text, MESSAGE_LEN_MAX);
+        self.set_internal_alarm(id, active, system::priority(id), text.clone(), effects);
+        if self.active_message(id).is_some_and(|known| *known != text)
             && let Some(mut alarm) = self.alarms.remove(id)
         {
             Arc::make_mut(&mut alarm).text = text;
@@ -88,6 +88,10 @@ impl Machine {
     }
 
     pub(super) fn active_text(&self, id: &AlarmId) -> Option<&str> {
-        self.alarms.get(id).filter(|alarm| alarm.reported().active.is_some()).map(|alarm| alarm.text.as_str())
+        self.active_message(id).map(Message::as_stored)
+    }
+
+    pub(super) fn active_message(&self, id: &AlarmId) -> Option<&Message> {
+        self.alarms.get(id).filter(|alarm| alarm.reported().active.is_some()).map(|alarm| &alarm.text)
     }
 }

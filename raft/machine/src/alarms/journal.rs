@@ -2,7 +2,7 @@
 
 use labkeeper_alarm::{State, Transition};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, LogIndex, Timestamp, Value};
+use labkeeper_model::{AlarmId, LogIndex, Message, Timestamp, Value};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub struct JournalEntry {
     /// The operator; empty if the change was automatic.
     pub actor: String,
     /// The reason or the comment.
-    pub text: String,
+    pub text: Message,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -7,10 +7,10 @@ use super::system;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ReconcileOutcome, TakeoverCause};
-use crate::text::{MESSAGE_LEN_MAX, time_of_day, truncate};
+use crate::text::{MESSAGE_LEN_MAX, time_of_day};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::OnLeaseLoss;
-use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, TagPath, Timestamp};
+use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, TagPath, Timestamp, joined, msg};
 use std::collections::BTreeSet;
 
 /// The kind of `system/lease-loss/DEVICE`.
@@ -26,17 +26,17 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "reporting a lease loss needs feature level 4"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(lease_loss_needs_level_4)));
         }
         let configured = written.iter().chain(unconfirmed).filter(|tag| self.site.tag(tag).is_some());
         let devices: BTreeSet<(&str, &str)> = configured.map(|tag| (tag.segment(), tag.device())).collect();
         for (segment, device) in devices {
-            let mut text = format!("{} could not renew its lease in time at {}", self.owner_name(Some(node)), time_of_day(at));
+            let mut text = msg!(lease_not_renewed, self.node_name(node), time_of_day(at));
             let outcomes = [
-                ("safe value not confirmed", unconfirmed, true),
-                ("stop not confirmed", unconfirmed, false),
-                ("safe value written", written, true),
-                ("stop accepted", written, false),
+                (msg!(safe_value_not_confirmed), unconfirmed, true),
+                (msg!(stop_not_confirmed), unconfirmed, false),
+                (msg!(safe_value_written), written, true),
+                (msg!(stop_accepted), written, false),
             ];
             for (outcome, tags, is_value) in outcomes {
                 let is_stopped =
@@ -44,12 +44,12 @@ impl Machine {
                 let names: Vec<&str> =
                     tags.iter().filter(|tag| tag.device() == device && is_stopped(tag) != is_value).map(TagPath::tag).collect();
                 if !names.is_empty() {
-                    text.push_str(&format!("; {outcome}: {}", names.join(", ")));
+                    text = joined!(text, "; ", outcome, ": ", names.join(", "));
                 }
             }
-            let alarm_text = truncate(text.clone(), MESSAGE_LEN_MAX);
+            let alarm_text = self.stored(text.clone(), MESSAGE_LEN_MAX);
             // The same text means that the report was retried.
-            let Some(id) = system::id(LEASE_LOSS, device).filter(|id| self.active_text(id) != Some(alarm_text.as_str())) else { continue };
+            let Some(id) = system::id(LEASE_LOSS, device).filter(|id| self.active_message(id) != Some(&alarm_text)) else { continue };
             let target = format!("{segment}/{device}");
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "lease-loss", target: &target, detail: text, reason: "" });
             self.set_system_alarm(&id, true, alarm_text, effects);
@@ -67,8 +67,8 @@ impl Machine {
         if takeover.is_some_and(|takeover| matches!(takeover.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted))
             && let Some(id) = system::id(LEASE_LOSS, tag.device())
         {
-            let text = format!("{tag} was found at its safe value after the previous owner had lost its lease");
-            self.set_internal_alarm(&id, true, system::priority(&id), &text, effects);
+            let text = msg!(found_at_safe_value, tag);
+            self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
         }
     }
 

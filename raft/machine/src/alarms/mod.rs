@@ -45,9 +45,10 @@ pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 use crate::Machine;
 use crate::notifications::Notification;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::text::{MESSAGE_LEN_MAX, truncate};
+use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
-use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, TagPath, Timestamp};
+use labkeeper_model::message::Argument;
+use labkeeper_model::{AlarmId, Epoch, Message, Name, NodeId, SessionId, TagPath, Timestamp, msg};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -159,7 +160,7 @@ impl Machine {
     /// Appends a row to the journal, and queues the notifications for it.
     fn write_journal_row(&mut self, id: &AlarmId, alarm: &Alarm, row: JournalRow) {
         let is_raising = matches!(row.transition, Transition::Raised | Transition::Escalated | Transition::ReAlarm);
-        let text = if row.by.text.is_empty() && is_raising { alarm.text.clone() } else { row.by.text };
+        let text = if row.by.text.as_stored().is_empty() && is_raising { alarm.text.clone() } else { row.by.text };
         let is_cleared = matches!(row.transition, Transition::Cleared | Transition::ClearedLatched);
         let is_for_resolved_routes = alarm.is_shown() && (is_cleared || row.transition == Transition::Raised);
         if row.announced || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved)) {
@@ -171,9 +172,9 @@ impl Machine {
                 priority: alarm.priority,
                 segment: Name::new(id.area()).ok().filter(|area| self.has_segment(area.as_str())),
                 text: if is_cleared {
-                    self.notification_text(id, alarm, "over", false)
+                    self.notification_text(id, alarm, msg!(alarm_cleared), false)
                 } else {
-                    self.notification_text(id, alarm, &text, true)
+                    self.notification_text(id, alarm, text.clone(), true)
                 },
             };
             if row.announced {
@@ -198,20 +199,21 @@ impl Machine {
             value: alarm.value.clone(),
             announced: row.announced,
             actor: row.by.actor,
-            text: truncate(text, MESSAGE_LEN_MAX),
+            text: self.stored(text, MESSAGE_LEN_MAX),
         };
         self.alarms.journal.push(entry);
     }
 
     /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured guidance if `with_guidance` is set.
-    fn notification_text(&self, id: &AlarmId, alarm: &Alarm, text: &str, with_guidance: bool) -> String {
+    fn notification_text(&self, id: &AlarmId, alarm: &Alarm, text: Message, with_guidance: bool) -> Message {
         let configured = self.configured_alarm(id);
         let tag = configured.as_ref().map(|configured| configured.tag);
         let unit = tag.map_or("", |tag| tag.unit.as_str());
         let value = alarm.value.as_ref().map(|value| crate::text::with_unit(&crate::text::tag_value(tag, value), unit));
         let action =
             configured.map(|configured| configured.spec.guidance.action.clone()).filter(|action| with_guidance && !action.is_empty());
-        let parts = [Some(id.to_string()), value, Some(text.to_owned()).filter(|text| !text.is_empty()), action];
-        truncate(parts.into_iter().flatten().collect::<Vec<_>>().join(": "), MESSAGE_LEN_MAX)
+        let text = Some(text).filter(|text| !text.as_stored().is_empty());
+        let parts = [Some(id.to_message()), value.map(Message::from), text, action.map(Message::from)];
+        self.stored(Message::join(parts.into_iter().flatten(), ": "), MESSAGE_LEN_MAX)
     }
 }

@@ -5,7 +5,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{Machine, RequestOrigin};
 use labkeeper_alarm::{Attribution, Event, Refusal};
-use labkeeper_model::{AlarmId, ErrorCode, Timestamp};
+use labkeeper_model::{AlarmId, ErrorCode, Message, Timestamp, joined, msg};
 
 /// An operator's action on an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,19 +37,19 @@ impl Machine {
         origin: RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let by = Attribution { actor: origin.actor, text: origin.reason };
+        let by = Attribution { actor: origin.actor, text: origin.reason.into() };
         let (event, description) = to_event(op, by.clone());
         check_len("the actor", &by.actor, ACTOR_LEN_MAX)?;
-        check_len("the reason", &by.text, REASON_LEN_MAX)?;
+        check_len("the reason", by.text.as_stored(), REASON_LEN_MAX)?;
         if self.alarm_rules(alarm).is_none() {
-            return Err(Rejection::new(ErrorCode::UnknownAlarm, format!("the site has no alarm {alarm}")));
+            return Err(Rejection::new(ErrorCode::UnknownAlarm, msg!(unknown_alarm, alarm)));
         }
         let before = self.alarm_state_name(alarm);
         let changed = self.apply_alarm_event(alarm, event, effects).map_err(|refusal| to_rejection(alarm, &refusal))?;
         if changed {
             let after = self.alarm_state_name(alarm);
-            let detail = format!("{description}: {before} -> {after}");
-            let audit_event = AuditEvent { actor: &by.actor, action: "alarm", target: alarm.as_str(), detail, reason: &by.text };
+            let detail = joined!(description, ": ", before, " -> ", after);
+            let audit_event = AuditEvent { actor: &by.actor, action: "alarm", target: alarm.as_str(), detail, reason: by.text.as_stored() };
             self.audit_change(audit_event, &before, &after);
         }
         Ok(Reply::Done)
@@ -61,20 +61,17 @@ impl Machine {
 }
 
 /// Converts an operator's action to an event, and returns it with its description for the audit log.
-fn to_event(op: AlarmOp, by: Attribution) -> (Event, String) {
-    let (event, description) = match op {
-        AlarmOp::Acknowledge { occurrence } => {
-            return (Event::Acknowledge { occurrence, by }, format!("acknowledged occurrence {occurrence}"));
-        }
-        AlarmOp::Shelve { until: None } => (Event::Shelve { until: None, by }, "shelved for one occurrence"),
-        AlarmOp::Shelve { until } => (Event::Shelve { until, by }, "shelved for a time"),
-        AlarmOp::Unshelve => (Event::Unshelve { by }, "taken from the shelf"),
-        AlarmOp::OutOfService => (Event::OutOfService { by }, "taken out of service"),
-        AlarmOp::ReturnToService => (Event::ReturnToService { by }, "returned to service"),
-        AlarmOp::Reset => (Event::Reset { by }, "reset"),
-        AlarmOp::Comment => (Event::Comment { by }, "commented on"),
-    };
-    (event, description.to_owned())
+fn to_event(op: AlarmOp, by: Attribution) -> (Event, Message) {
+    match op {
+        AlarmOp::Acknowledge { occurrence } => (Event::Acknowledge { occurrence, by }, msg!(alarm_acknowledged, occurrence)),
+        AlarmOp::Shelve { until: None } => (Event::Shelve { until: None, by }, msg!(alarm_shelved_once)),
+        AlarmOp::Shelve { until } => (Event::Shelve { until, by }, msg!(alarm_shelved)),
+        AlarmOp::Unshelve => (Event::Unshelve { by }, msg!(alarm_unshelved)),
+        AlarmOp::OutOfService => (Event::OutOfService { by }, msg!(alarm_out_of_service)),
+        AlarmOp::ReturnToService => (Event::ReturnToService { by }, msg!(alarm_returned_to_service)),
+        AlarmOp::Reset => (Event::Reset { by }, msg!(alarm_reset)),
+        AlarmOp::Comment => (Event::Comment { by }, msg!(alarm_commented)),
+    }
 }
 
 fn to_rejection(alarm: &AlarmId, refusal: &Refusal) -> Rejection {
@@ -88,5 +85,5 @@ fn to_rejection(alarm: &AlarmId, refusal: &Refusal) -> Rejection {
         Refusal::ResetUnacknowledged => ErrorCode::ResetUnacknowledged,
         Refusal::SecondPersonNeeded => ErrorCode::SecondPersonNeeded,
     };
-    Rejection::new(code, format!("{alarm}: {refusal}"))
+    Rejection::new(code, joined!(alarm, ": ", refusal))
 }

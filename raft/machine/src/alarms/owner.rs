@@ -10,7 +10,7 @@ use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::Ack;
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId};
+use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId, msg};
 
 /// Maximum number of reports in one command. With the longest texts, the entry has about 60 kB.
 pub const OWNER_REPORTS_MAX: usize = 100;
@@ -112,7 +112,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
         if reports.len() > OWNER_REPORTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("{} reports, more than {OWNER_REPORTS_MAX}", reports.len())));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_owner_reports, reports.len(), OWNER_REPORTS_MAX)));
         }
         let mut refused: u32 = 0;
         for (id, active, text) in reports {

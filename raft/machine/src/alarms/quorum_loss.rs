@@ -21,7 +21,7 @@ use crate::reply::Effect;
 use crate::state::Session;
 use crate::text::{date_and_time, duration, time_of_day};
 use crate::{FeatureLevel, LogCommand, Machine};
-use labkeeper_model::{AlarmId, Name, Timestamp};
+use labkeeper_model::{AlarmId, Name, Timestamp, msg};
 use std::time::Duration;
 
 /// The longest gap between commits that does not raise an alarm. The loss of a leader causes a gap of at most 3 s (its lease of 1.5 s, and
@@ -64,8 +64,8 @@ impl Machine {
         let needs_dates = self.feature_level() >= FeatureLevel::Four && day(since) != day(self.time);
         let [from, to] = [since, self.time].map(|time| if needs_dates { date_and_time(time) } else { time_of_day(time) });
         let lasted = Duration::from_secs(self.time.saturating_since(since).as_secs());
-        let text = format!("nothing could be committed for {}, from {from} to {to}", duration(lasted));
-        self.set_internal_alarm(&alarm, true, system::priority(&alarm), &text, effects);
+        let text = msg!(quorum_was_lost, duration(lasted), from, to);
+        self.set_internal_alarm(&alarm, true, system::priority(&alarm), text, effects);
         self.set_internal_alarm(&alarm, false, system::priority(&alarm), "", effects);
     }
 }

@@ -5,7 +5,7 @@ use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, VALUE_LEN_MAX, truncate};
 use labkeeper_alarm::{Alarm, AlarmReport, Condition, Event, State, Transition};
-use labkeeper_model::{AlarmId, Epoch, ErrorCode, NodeId, Timestamp, Value};
+use labkeeper_model::{AlarmId, Epoch, ErrorCode, NodeId, Timestamp, Value, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,10 +37,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if reports.len() > CONDITION_REPORTS_MAX {
-            return Err(Rejection::new(
-                ErrorCode::BadRequest,
-                format!("{} words, more than {CONDITION_REPORTS_MAX} in one report", reports.len()),
-            ));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_condition_reports, reports.len(), CONDITION_REPORTS_MAX)));
         }
         let owned = self.require_owner(node, segment, epoch).is_ok();
         let mut refused: u32 = 0;
@@ -119,7 +116,7 @@ impl Machine {
                 value: alarm.value.clone(),
                 announced: false,
                 actor: String::new(),
-                text: "the site does not declare it".to_owned(),
+                text: self.stored(msg!(alarm_removed), MESSAGE_LEN_MAX),
             };
             self.alarms.journal.push(entry);
         }
@@ -133,7 +130,7 @@ fn sanitize(report: AlarmReport) -> AlarmReport {
     match report {
         AlarmReport::Active { severity, value: reading } => AlarmReport::Active { severity: severity.max(1), value: value(reading) },
         AlarmReport::Clear { value: reading } => AlarmReport::Clear { value: value(reading) },
-        AlarmReport::Bad { cause } => AlarmReport::Bad { cause: truncate(cause, MESSAGE_LEN_MAX) },
+        AlarmReport::Bad { cause } => AlarmReport::Bad { cause: truncate(cause.as_stored().to_owned(), MESSAGE_LEN_MAX).into() },
         AlarmReport::Chattering { cycles, active, severity, value: reading } => {
             AlarmReport::Chattering { cycles, active, severity: severity.max(1), value: value(reading) }
         }

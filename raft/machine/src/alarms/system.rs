@@ -32,11 +32,11 @@ use super::lease_loss::LEASE_LOSS;
 use super::owner::OwnerAlarm;
 use super::voter_replaced::VOTER_REPLACED;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::text::{MESSAGE_LEN_MAX, check_len, truncate};
+use crate::text::{MESSAGE_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NoFailover};
 use labkeeper_alarm::{Alarm, AlarmReport, Event, Quality, Rules};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Name, NodeId, SessionId};
+use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,7 +111,14 @@ pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {
 impl Machine {
     /// Raises or clears an alarm that the state machine detects itself, such as a tripped interlock. It is level-triggered: setting the
     /// same state twice changes nothing.
-    pub(crate) fn set_internal_alarm(&mut self, alarm: &AlarmId, active: bool, priority: Priority, text: &str, effects: &mut Vec<Effect>) {
+    pub(crate) fn set_internal_alarm(
+        &mut self,
+        alarm: &AlarmId,
+        active: bool,
+        priority: Priority,
+        text: impl Into<Message>,
+        effects: &mut Vec<Effect>,
+    ) {
         let stored = self.alarms.get(alarm);
         let is_active = stored.is_some_and(|stored| stored.reported().active.is_some());
         if is_active == active {
@@ -120,7 +127,7 @@ impl Machine {
         // Store the record first, so that it has its priority and its text even before the first occurrence.
         let rules = self.internal_rules(alarm, Some(priority));
         let mut record = stored.map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored));
-        record.text = if active { truncate(text.to_owned(), MESSAGE_LEN_MAX) } else { record.text };
+        record.text = if active { self.stored(text, MESSAGE_LEN_MAX) } else { record.text };
         record.apply_rules(&rules);
         self.alarms.insert(alarm.clone(), Arc::new(record));
         let report = if active { AlarmReport::Active { severity: 1, value: None } } else { AlarmReport::Clear { value: None } };
@@ -156,15 +163,15 @@ impl Machine {
 
     /// Raises the alarm for a node whose session has expired.
     pub(crate) fn raise_node_lost(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
-        let name = self.owner_name(Some(node));
+        let name = self.node_name(node);
         if let Some(alarm) = id(NODE_LOST, &name) {
-            self.set_internal_alarm(&alarm, true, priority(&alarm), &format!("{name} has not been heard of"), effects);
+            self.set_internal_alarm(&alarm, true, priority(&alarm), msg!(node_lost, name), effects);
         }
     }
 
     /// Clears a node's `node-lost` alarm when the node has a session again.
     pub(crate) fn clear_node_lost(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
-        if let Some(alarm) = id(NODE_LOST, &self.owner_name(Some(node))) {
+        if let Some(alarm) = id(NODE_LOST, &self.node_name(node)) {
             self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
         }
     }
@@ -223,7 +230,7 @@ impl Machine {
             self.site.segments.keys().map(|segment| (segment.clone(), self.stored_ownership(segment.as_str()).owner.is_none())).collect();
         for (segment, unowned) in segments {
             if let Some(alarm) = id(NO_OWNER, segment.as_str()) {
-                self.set_internal_alarm(&alarm, unowned, priority(&alarm), &format!("nobody drives {segment}"), effects);
+                self.set_internal_alarm(&alarm, unowned, priority(&alarm), msg!(segment_has_no_owner, segment), effects);
             }
         }
     }
@@ -241,8 +248,8 @@ impl Machine {
         for (segment, no_failover) in without_failover {
             if let Some(alarm) = id(NO_FAILOVER, segment.as_str()) {
                 let NoFailover { cause, .. } = no_failover;
-                let text = format!("{segment} has no failover: {cause}; {}", no_failover.remedy);
-                self.set_internal_alarm(&alarm, true, priority(&alarm), &text, effects);
+                let text = msg!(segment_has_no_failover, segment, cause, no_failover.remedy);
+                self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
             }
         }
     }
@@ -260,7 +267,7 @@ impl Machine {
                 let Some(stored) = self.alarm(&alarm).filter(|stored| stored.quality == Quality::Good) else { continue };
                 // The time must be later than every report of an owner whose clock was ahead.
                 let at = self.time.max(stored.last_report_at.saturating_add(Duration::from_nanos(1)));
-                let report = AlarmReport::Bad { cause: format!("nobody drives {segment}") };
+                let report = AlarmReport::Bad { cause: self.stored(msg!(segment_has_no_owner, segment), MESSAGE_LEN_MAX) };
                 // Reports are never refused.
                 let _ = self.apply_alarm_event(&alarm, Event::Report { at, report }, effects);
             }
@@ -277,19 +284,19 @@ impl Machine {
             self.quarantined.iter().map(|(device, quarantine)| (device.clone(), quarantine.reason.clone())).collect();
         for (device, reason) in quarantined {
             if let Some(alarm) = id(QUARANTINED, device.as_str()) {
-                self.set_internal_alarm(&alarm, true, priority(&alarm), &reason, effects);
+                self.set_internal_alarm(&alarm, true, priority(&alarm), reason, effects);
             }
         }
     }
 
     fn raise_if_outcome_unknown(&mut self, command: &CommandId, effects: &mut Vec<Effect>) {
         let Some(record) = self.commands.get(command).filter(|record| record.state() == CommandState::Unknown) else { return };
-        let text = format!("{}: nobody knows whether it was carried out", record.tag);
+        let text = msg!(outcome_unknown, record.tag);
         if self.alarms.ids_with_prefix("system/outcome-unknown/").len() >= UNKNOWN_OUTCOME_ALARMS_MAX {
             return;
         }
         if let Some(alarm) = id(OUTCOME_UNKNOWN, &command.to_string()) {
-            self.set_internal_alarm(&alarm, true, priority(&alarm), &text, effects);
+            self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
         }
     }
 
@@ -301,9 +308,9 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.live_session(node, session)?;
-        let name = self.owner_name(Some(node));
+        let name = self.node_name(node);
         if reports.len() > SYSTEM_REPORTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("{} words, more than {SYSTEM_REPORTS_MAX}", reports.len())));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_system_reports, reports.len(), SYSTEM_REPORTS_MAX)));
         }
         for (alarm, _, text) in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
@@ -320,7 +327,7 @@ impl Machine {
                 && !self.is_publisher_alarm(&name, alarm)
                 && !parts(alarm).is_some_and(|(kind, subject)| may_report(kind) && subject == name)
             {
-                return Err(Rejection::new(ErrorCode::BadRequest, format!("{name} does not speak about {alarm}")));
+                return Err(Rejection::new(ErrorCode::BadRequest, msg!(alarm_not_reportable, name, alarm)));
             }
         }
         for (alarm, active, text) in reports {
@@ -329,7 +336,7 @@ impl Machine {
             } else if active && let Some(voter) = self.replaced_voter(&alarm) {
                 self.record_voter_replacement(&alarm, voter, text, effects);
             } else {
-                self.set_internal_alarm(&alarm, active, priority(&alarm), &text, effects);
+                self.set_internal_alarm(&alarm, active, priority(&alarm), text, effects);
             }
         }
         Ok(Reply::Done)

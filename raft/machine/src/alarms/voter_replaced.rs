@@ -29,7 +29,7 @@ impl Machine {
     pub(super) fn record_voter_replacement(&mut self, id: &AlarmId, voter: &str, text: String, effects: &mut Vec<Effect>) {
         // The same text means that the report was retried.
         if self.active_text(id) != Some(text.as_str()) {
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "node", target: voter, detail: text.clone(), reason: "" });
+            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "node", target: voter, detail: text.as_str().into(), reason: "" });
             self.set_system_alarm(id, true, text, effects);
         }
     }

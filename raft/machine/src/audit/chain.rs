@@ -17,6 +17,8 @@
 //! | 2 | number of the error code; 0 if the request was not refused |
 //! | 4 + n, twice; or none | authentication method and address, like the texts above; omitted if both are empty, so chains from 0.1 stay valid |
 //!
+//! If the detail has an id, its pinned wording is hashed. Clients get that sentence, so they verify the chain without knowing any id.
+//!
 //! The chain is evidence only for a reader who has kept a hash elsewhere: in an export, on another node or in a notebook. An attacker who
 //! can write to the disks of all nodes can build a different valid chain, but its newest hash then differs from the one that was kept.
 //!
@@ -24,6 +26,7 @@
 
 use crate::state::AuditEntry;
 use labkeeper_model::ErrorCode;
+use labkeeper_model::message::Wording;
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 
@@ -42,7 +45,8 @@ pub fn hash_of(before: &Hash, entry: &AuditEntry) -> Hash {
     bytes.extend(entry.number.to_be_bytes());
     bytes.extend(entry.log_index.to_be_bytes());
     bytes.extend(entry.time.0.to_be_bytes());
-    for text in [&entry.actor, &entry.action, &entry.target, &entry.detail, &entry.reason, &entry.before, &entry.after] {
+    let detail = entry.detail.worded(Wording::Pinned);
+    for text in [&entry.actor, &entry.action, &entry.target, &detail, &entry.reason, &entry.before, &entry.after] {
         push_text(&mut bytes, text);
     }
     match entry.command_id {
@@ -91,11 +95,11 @@ pub enum ChainBreakKind {
 impl fmt::Display for ChainBreak {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            ChainBreakKind::OutOfOrder { found } => write!(f, "entry {} is missing: {found} stands in its place", self.number),
+            ChainBreakKind::OutOfOrder { found } => write!(f, "entry {} is missing: found entry {found} instead", self.number),
             ChainBreakKind::Changed => {
-                write!(f, "entry {} is not what was written: it was changed, or what stands before it was", self.number)
+                write!(f, "entry {} does not match its hash: it or an earlier entry was changed", self.number)
             }
-            ChainBreakKind::MissingHash => write!(f, "entry {} has lost its hash", self.number),
+            ChainBreakKind::MissingHash => write!(f, "entry {} has no hash", self.number),
         }
     }
 }
@@ -191,7 +195,7 @@ mod tests {
             |entry| entry.actor.push('a'),
             |entry| entry.action.push('a'),
             |entry| entry.target.push('a'),
-            |entry| entry.detail.push('a'),
+            |entry| entry.detail = "4 -> 6".into(),
             |entry| entry.reason.push('a'),
             |entry| entry.before.push('a'),
             |entry| entry.after.push('a'),
@@ -216,16 +220,16 @@ mod tests {
             change(&mut entries);
             verify_from_genesis(&entries).expect_err("a broken chain").to_string()
         };
-        assert_eq!(broken(|entries| drop(entries.remove(2))), "entry 3 is missing: 4 stands in its place");
-        assert_eq!(broken(|entries| entries.swap(1, 2)), "entry 2 is missing: 3 stands in its place");
-        assert_eq!(broken(|entries| entries.insert(1, entries[0].clone())), "entry 2 is missing: 1 stands in its place");
-        assert_eq!(broken(|entries| entries[3].hash = None), "entry 4 has lost its hash");
+        assert_eq!(broken(|entries| drop(entries.remove(2))), "entry 3 is missing: found entry 4 instead");
+        assert_eq!(broken(|entries| entries.swap(1, 2)), "entry 2 is missing: found entry 3 instead");
+        assert_eq!(broken(|entries| entries.insert(1, entries[0].clone())), "entry 2 is missing: found entry 1 instead");
+        assert_eq!(broken(|entries| entries[3].hash = None), "entry 4 has no hash");
         // Removing an entry and renumbering the rest requires forging every later hash.
         let renumbered = broken(|entries| {
             entries.remove(2);
             entries[2..].iter_mut().for_each(|entry| entry.number -= 1);
         });
-        assert_eq!(renumbered, "entry 3 is not what was written: it was changed, or what stands before it was");
+        assert_eq!(renumbered, "entry 3 does not match its hash: it or an earlier entry was changed");
     }
 
     #[test]

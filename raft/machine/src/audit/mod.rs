@@ -15,7 +15,7 @@ use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, state::TagCommand};
 use chain::{GENESIS, Hash, hash_of};
 use labkeeper_model::access::CredentialId;
-use labkeeper_model::{CommandState, ErrorCode, Value};
+use labkeeper_model::{CommandState, ErrorCode, Message, Value, joined, msg};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(crate) struct AuditEvent<'a> {
     pub(crate) actor: &'a str,
     pub(crate) action: &'static str,
     pub(crate) target: &'a str,
-    pub(crate) detail: String,
+    pub(crate) detail: Message,
     pub(crate) reason: &'a str,
 }
 
@@ -166,7 +166,7 @@ impl Machine {
     }
 
     /// Writes an audit entry for a tag command that was accepted or rejected. `before` is the setpoint that it replaces.
-    pub(crate) fn audit_command(&mut self, record: &TagCommand, before: Option<&Value>, detail: String) {
+    pub(crate) fn audit_command(&mut self, record: &TagCommand, before: Option<&Value>, detail: Message) {
         let event =
             AuditEvent { actor: &record.actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason: &record.reason };
         let format_value = |value: Option<&Value>| value.map_or(String::new(), |value| truncate(crate::text::value(value), CHANGE_LEN_MAX));
@@ -184,8 +184,8 @@ impl Machine {
             return;
         }
         let value = truncate(crate::text::value(record.accepted.as_ref().unwrap_or(&record.requested)), CHANGE_LEN_MAX);
-        let cause = record.error.as_ref().map(|(code, message)| format!(": {code} {message}")).unwrap_or_default();
-        let detail = format!("{state}: {} {value} by {}{cause}", record.kind.as_str(), record.actor);
+        let cause = record.error.as_ref().map(|(code, message)| joined!(": ", code, " ", message)).unwrap_or_default();
+        let detail = msg!(command_outcome, state, record.kind.as_str(), value, record.actor, cause);
         let entry = self.new_audit_entry(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "outcome",
@@ -206,7 +206,7 @@ impl Machine {
             actor: event.actor.to_owned(),
             action: event.action.to_owned(),
             target: event.target.to_owned(),
-            detail: truncate(event.detail, DETAIL_LEN_MAX),
+            detail: self.stored(event.detail, DETAIL_LEN_MAX),
             reason: event.reason.to_owned(),
             before: String::new(),
             after: String::new(),
@@ -233,7 +233,7 @@ mod tests {
     fn machine_with(entries: usize) -> Machine {
         let mut machine = Machine::new();
         for _ in 0..entries {
-            machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: String::new(), reason: "" });
+            machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: Message::default(), reason: "" });
         }
         machine
     }
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!((hash_before, entries.len()), (GENESIS, AUDIT_MAX + 5));
         assert_eq!(Some(machine.audit_after(2).0), entries[1].hash);
         machine.applied += 1;
-        machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: String::new(), reason: "" });
+        machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: Message::default(), reason: "" });
         assert_eq!(machine.audit_after(0).1.len(), AUDIT_MAX + 1, "the next log entry releases them");
     }
 }

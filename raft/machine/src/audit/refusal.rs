@@ -9,7 +9,7 @@ use crate::access::RefusedRequest;
 use crate::reply::Rejection;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, Machine, Operation};
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, joined};
 
 /// Maximum length of a target, in bytes. It equals the maximum length of a tag path. The limit is needed because a refused request can name
 /// any target.
@@ -97,6 +97,6 @@ impl Machine {
     /// Writes an audit entry that says why a request was refused.
     pub(crate) fn audit_refused_request(&mut self, summary: &RequestSummary, rejection: &Rejection) {
         let RequestSummary { actor, action, target, verb, reason } = summary;
-        self.audit_refusal(AuditEvent { actor, action, target, detail: format!("{verb}: {}", rejection.message), reason }, rejection.code);
+        self.audit_refusal(AuditEvent { actor, action, target, detail: joined!(verb, ": ", rejection.message), reason }, rejection.code);
     }
 }

@@ -4,9 +4,9 @@
 
 use crate::audit::AuditEvent;
 use crate::reply::{Rejection, Reply};
-use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
+use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{ErrorCode, Name, NodeId};
+use labkeeper_model::{ErrorCode, Name, NodeId, msg};
 use std::collections::BTreeSet;
 
 /// How many characters of a name go into the temporary name, which must also be a valid name.
@@ -40,15 +40,15 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "choosing the voters needs feature level 4"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(voters_need_level_4)));
         }
         if let Some(name) = nodes.iter().find(|name| self.node_by_name(name.as_str()).is_none()) {
-            return Err(Rejection::new(ErrorCode::UnknownNode, format!("the site has no node {name}")));
+            return Err(Rejection::new(ErrorCode::UnknownNode, msg!(unknown_node, name)));
         }
         if nodes != self.allowed_voters {
             let names = nodes.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
-            let detail = if nodes.is_empty() { "all nodes may vote".to_owned() } else { format!("only these nodes may vote: {names}") };
-            self.write_audit(AuditEvent { actor, action: "node", target: "site", detail: truncate(detail, MESSAGE_LEN_MAX), reason });
+            let detail = if nodes.is_empty() { msg!(all_nodes_may_vote) } else { msg!(only_these_nodes_may_vote, names) };
+            self.write_audit(AuditEvent { actor, action: "node", target: "site", detail: self.stored(detail, MESSAGE_LEN_MAX), reason });
             self.allowed_voters = nodes;
         }
         Ok(Reply::Done)

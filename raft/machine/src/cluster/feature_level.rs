@@ -16,7 +16,7 @@ use crate::Machine;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
-use labkeeper_model::{ErrorCode, NodeId};
+use labkeeper_model::{ErrorCode, NodeId, joined, msg, text_arguments};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -53,6 +53,8 @@ impl FeatureLevel {
     }
 }
 
+text_arguments!(FeatureLevel);
+
 impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.number())
@@ -81,9 +83,9 @@ impl Machine {
             return Ok(Reply::Done);
         }
         if !self.nodes.keys().eq(members) {
-            return Err(Rejection::new(ErrorCode::MembershipChanging, "a node joined or left while the others were asked; ask again"));
+            return Err(Rejection::new(ErrorCode::MembershipChanging, msg!(members_changed)));
         }
-        let detail = format!("{} -> {level}", self.feature_level);
+        let detail = joined!(self.feature_level, " -> ", level);
         self.write_audit(AuditEvent { actor, action: "level", target: "site", detail, reason: "" });
         self.feature_level = level;
         effects.push(Effect::NodesChanged);
@@ -95,7 +97,7 @@ impl Machine {
         if newest >= self.feature_level {
             return Ok(());
         }
-        let message = format!("{name} knows level {newest}, and the site has level {}: its program is too old", self.feature_level);
+        let message = msg!(node_too_old, name, newest, self.feature_level);
         Err(Rejection::new(ErrorCode::NodeTooOld, message))
     }
 }

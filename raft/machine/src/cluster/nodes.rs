@@ -16,7 +16,7 @@ use crate::log_command::NodeInfo;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len, quoted, truncate};
 use labkeeper_model::site::{PythonLink, PythonOptions, SiteSpec};
-use labkeeper_model::{ErrorCode, Name, NodeId};
+use labkeeper_model::{ErrorCode, Message, Name, NodeId, joined, msg};
 
 /// The id of the node that initializes a site.
 const FIRST_NODE: NodeId = NodeId(1);
@@ -39,12 +39,12 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if self.site_id.is_some() {
-            return Err(Rejection::new(ErrorCode::AlreadyInitialised, "the site has been founded already"));
+            return Err(Rejection::new(ErrorCode::AlreadyInitialised, msg!(already_initialized)));
         }
         check_node(&node)?;
         self.site_id = Some(site_id);
         self.feature_level = level;
-        self.audit_node(&node, node.name.as_str(), format!("founded the site as node {FIRST_NODE}"));
+        self.audit_node(&node, node.name.as_str(), msg!(site_initialized, FIRST_NODE));
         self.put_node(FIRST_NODE, node, effects);
         Ok(Reply::Node(FIRST_NODE))
     }
@@ -60,15 +60,12 @@ impl Machine {
         }
         let id = self.applied;
         if id <= FIRST_NODE.0 || self.nodes.contains_key(&NodeId(id)) {
-            return Err(Rejection::new(ErrorCode::MembershipChanging, format!("entry {id} has admitted a node already; ask again")));
+            return Err(Rejection::new(ErrorCode::MembershipChanging, msg!(entry_admitted_other_node, id)));
         }
         if self.nodes.len() >= NODES_MAX {
-            return Err(Rejection::new(
-                ErrorCode::BadRequest,
-                format!("the site has {NODES_MAX} nodes, the most it can; remove one first"),
-            ));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_nodes, NODES_MAX)));
         }
-        self.audit_node(&node, node.name.as_str(), format!("admitted as node {id}"));
+        self.audit_node(&node, node.name.as_str(), msg!(node_admitted, id));
         self.put_node(NodeId(id), node, effects);
         Ok(Reply::Node(NodeId(id)))
     }
@@ -77,7 +74,7 @@ impl Machine {
         check_node(&node)?;
         let existing = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
         if existing.instance != node.instance {
-            let message = format!("node {id} ({}) was admitted with another data directory; join again as another node", existing.name);
+            let message = msg!(other_data_directory, id, existing.name);
             return Err(Rejection::new(ErrorCode::DuplicateNodeName, message));
         }
         self.check_name(&node, Some(id))?;
@@ -89,14 +86,14 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         let node = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
         if self.nodes.len() == 1 {
-            return Err(Rejection::new(ErrorCode::LastVoter, format!("{} is the site's only node", node.name)));
+            return Err(Rejection::new(ErrorCode::LastVoter, msg!(only_node, node.name)));
         }
         if id == NodeId(self.applied) {
-            let message = format!("{} was admitted by this very entry; ask again", node.name);
+            let message = msg!(node_just_admitted, node.name);
             return Err(Rejection::new(ErrorCode::MembershipChanging, message));
         }
         let node = node.clone();
-        self.audit_node(&node, actor, format!("removed node {id}"));
+        self.audit_node(&node, actor, msg!(node_removed, id));
         self.nodes.remove(&id);
         self.draining.remove(&id);
         self.remove_node_key(id);
@@ -132,7 +129,7 @@ impl Machine {
         self.review_placement(effects);
     }
 
-    fn audit_node(&mut self, node: &NodeInfo, actor: &str, detail: String) {
+    fn audit_node(&mut self, node: &NodeInfo, actor: &str, detail: Message) {
         self.write_audit(AuditEvent { actor, action: "node", target: node.name.as_str(), detail, reason: "" });
     }
 
@@ -140,43 +137,40 @@ impl Machine {
     fn check_name(&self, node: &NodeInfo, own_id: Option<NodeId>) -> Result<(), Rejection> {
         match self.node_by_name(node.name.as_str()).filter(|(id, _)| Some(*id) != own_id) {
             None => Ok(()),
-            Some((id, _)) => Err(Rejection::new(ErrorCode::DuplicateNodeName, format!("node {id} has the name {}", node.name))),
+            Some((id, _)) => Err(Rejection::new(ErrorCode::DuplicateNodeName, msg!(node_name_taken, id, node.name))),
         }
     }
 }
 
 pub(crate) fn unknown_node(id: NodeId) -> Rejection {
-    Rejection::new(ErrorCode::UnknownNode, format!("the site has no node {id}"))
+    Rejection::new(ErrorCode::UnknownNode, msg!(unknown_node, id))
 }
 
 /// Validates a node's addresses, driver digests and reach list.
 fn check_node(node: &NodeInfo) -> Result<(), Rejection> {
     for (label, address) in [("the gRPC address", &node.grpc), ("the URL", &node.http)] {
         if address.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("{label} of {} is empty", node.name)));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(node_address_empty, label, node.name)));
         }
         check_len(label, address, ADDRESS_LEN_MAX)?;
     }
     if node.driver_digests.len() > DRIVER_DIGESTS_MAX || !node.driver_digests.iter().all(|digest| PythonOptions::is_digest(digest)) {
-        return Err(Rejection::new(
-            ErrorCode::BadRequest,
-            format!("the code of {} is not a list of at most {DRIVER_DIGESTS_MAX} digests", node.name),
-        ));
+        return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_driver_digests, node.name, DRIVER_DIGESTS_MAX)));
     }
     if node.reach.len() > REACH_MAX {
-        return Err(Rejection::new(ErrorCode::BadRequest, format!("{} lists more than {REACH_MAX} segments; \"*\" means all", node.name)));
+        return Err(Rejection::new(ErrorCode::BadRequest, msg!(reach_too_long, node.name, REACH_MAX)));
     }
     match node.reach.iter().find(|segment| *segment != "*" && Name::new(segment).is_err()) {
         None => Ok(()),
         Some(segment) => {
             let segment = quoted(&truncate(segment.clone(), 100));
-            Err(Rejection::new(ErrorCode::BadRequest, format!("{} reaches {segment}, which is no segment's name", node.name)))
+            Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_reach, node.name, segment)))
         }
     }
 }
 
 /// Describes the differences, for the audit log.
-fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> String {
+fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
     let (old_reach, new_reach) = (old.reach.join(" "), new.reach.join(" "));
     let fields = [
         ("name", old.name.as_str(), new.name.as_str()),
@@ -188,9 +182,9 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> String {
     let drivers = [("installed", new, old), ("removed", old, new)].into_iter().filter_map(|(change, present_in, absent_from)| {
         let mut digests = present_in.driver_digests.difference(&absent_from.driver_digests);
         let (first, more) = (digests.next()?, digests.count());
-        Some(if more == 0 { format!("code {change}: {first}") } else { format!("code {change}: {first} and {more} more") })
+        Some(if more == 0 { msg!(driver_code_changed, change, first) } else { msg!(more_driver_code_changed, change, first, more) })
     });
-    changed.map(|(label, old, new)| format!("{label}: {old} -> {new}")).chain(drivers).collect::<Vec<_>>().join("; ")
+    Message::join(changed.map(|(label, old, new)| joined!(label, ": ", old, " -> ", new)).chain(drivers), "; ")
 }
 
 pub(crate) fn missing_driver<'s>(site: &'s SiteSpec, node: &NodeInfo, segment: &str) -> Option<&'s PythonOptions> {

@@ -16,7 +16,7 @@ use crate::reply::Effect;
 use crate::state::{CommandKind, Hold, HoldReason, TakeoverCause};
 use crate::text::{ACTOR_LEN_MAX, truncate};
 use crate::{EntryStamp, FeatureLevel, Machine, NodeInfo};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,8 +84,7 @@ impl Machine {
         let Recovery { source, site_id, node, level, actor } = recovery;
         let is_stale = source == RecoverySource::Backup || stamp.time.saturating_since(self.time) > STALE_AFTER;
         let previous_id = self.site_id.replace(site_id).unwrap_or_default();
-        let detail =
-            format!("site {} at entry {} goes on as {} on {}", CommandId(previous_id), self.applied, CommandId(site_id), node.name);
+        let detail = msg!(site_recovered, CommandId(previous_id), self.applied, CommandId(site_id), node.name);
         self.advance(stamp);
         self.feature_level = self.feature_level.max(level);
         if self.feature_level >= FeatureLevel::Two {
@@ -154,7 +153,7 @@ impl Machine {
                 _ if self.operate.ramps.contains_key(&record.tag) => (CommandState::Cancelled, ErrorCode::Cancelled),
                 _ => (CommandState::Failed, ErrorCode::WriteFailed),
             };
-            self.end_command(&record.id, state, (code, "it was open in the state that the site was restored from".to_owned()), effects);
+            self.end_command(&record.id, state, (code, msg!(outstanding_at_restore)), effects);
         }
     }
 

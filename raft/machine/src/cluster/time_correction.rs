@@ -21,7 +21,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{CommandKind, FeatureLevel, Machine, RequestOrigin, TakeoverCause, TakeoverRecord};
 use labkeeper_alarm::{Ack, Alarm, Condition, Quality};
-use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Timestamp};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Timestamp, msg};
 use std::sync::Arc;
 
 /// A correction of the site time from `from` to `to`.
@@ -139,21 +139,21 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "correcting the site's time needs feature level 3"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(time_correction_needs_level_3)));
         }
         if corrections != self.time_corrections {
             return Ok(Reply::Done);
         }
         if let Some(tag) = self.action_delaying_correction(to) {
-            let message = format!("setting the time back would interrupt the action {tag}; wait for its end or cancel it, and try again");
+            let message = msg!(action_delays_correction, tag);
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
         self.time_corrections = corrections.saturating_add(1);
         let from = std::mem::replace(&mut self.time, to);
         let detail = if to < from {
-            format!("set back by {} s", from.saturating_since(to).as_secs())
+            msg!(time_set_back, from.saturating_since(to).as_secs())
         } else {
-            format!("set forward by {} s", to.saturating_since(from).as_secs())
+            msg!(time_set_forward, to.saturating_since(from).as_secs())
         };
         self.write_audit(AuditEvent { actor, action: "time", target: "site", detail, reason });
         self.correct_outages(from, to, effects);
@@ -307,7 +307,7 @@ impl Machine {
             step.shift(&mut Arc::make_mut(user).created);
         }
         for id in valid_again {
-            let detail = "valid again after the correction of the site's time".to_owned();
+            let detail = msg!(token_valid_again);
             self.write_audit(AuditEvent { actor, action: "token", target: &id.to_string(), detail, reason: "" });
         }
         self.update_token_alarms(effects);

@@ -9,11 +9,12 @@
 
 use crate::text;
 use crate::{FeatureLevel, Machine};
+use labkeeper_model::message::Argument;
 use labkeeper_model::site::{TagSpec, TagValueError};
-use labkeeper_model::{ErrorCode, TagPath, Value};
+use labkeeper_model::{ErrorCode, Message, TagPath, Value, msg};
 
 /// The error code and message of a failed check.
-pub(crate) type AdmissionError = (ErrorCode, String);
+pub(crate) type AdmissionError = (ErrorCode, Message);
 
 impl Machine {
     /// Runs all checks, and returns the value converted to the tag's type.
@@ -28,7 +29,7 @@ impl Machine {
             && let Some(sent) = spec.distorted_by_format(&accepted)
         {
             let (wanted, sent) = (text::value(&accepted), text::with_unit(&text::value(&Value::F64(sent)), &spec.unit));
-            let message = format!("{tag} cannot be set to {wanted}: the format in `write` would round it to {sent}; add decimals to it");
+            let message = msg!(value_rounded_by_format, tag, wanted, sent);
             return Err((ErrorCode::OutOfRange, message));
         }
         if let Some(message) = self.describe_hold(tag) {
@@ -48,9 +49,9 @@ impl Machine {
     }
 
     /// Describes since when and why a tag is held; `None` if it is not held.
-    pub(crate) fn describe_hold(&self, tag: &TagPath) -> Option<String> {
+    pub(crate) fn describe_hold(&self, tag: &TagPath) -> Option<Message> {
         let hold = self.holds.get(tag)?;
-        Some(format!("{tag} is held since the takeover of epoch {}: it is {}", hold.epoch, hold.reason.describe()))
+        Some(msg!(tag_held_because, tag, hold.epoch, hold.reason.describe()))
     }
 }
 
@@ -71,5 +72,5 @@ pub(crate) fn invalid_value_error(tag: &TagPath, spec: &TagSpec, value: &Value, 
         _ => "",
     };
     let value = text::truncate(text::value(value), 100);
-    (code, format!("{tag} cannot be set to {value}: {}", text::with_unit(&value_error.to_string(), unit)))
+    (code, msg!(invalid_value, tag, value, text::message_with_unit(value_error.to_message(), unit)))
 }

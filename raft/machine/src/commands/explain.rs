@@ -43,16 +43,16 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    fn refuses(topic: &'static str, code: ErrorCode, message: String) -> Self {
-        Self { impact: Impact::Refuses, topic, code: Some(code), message }
+    fn refuses(topic: &'static str, code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { impact: Impact::Refuses, topic, code: Some(code), message: message.into() }
     }
 
     fn delays(topic: &'static str, message: String) -> Self {
         Self { impact: Impact::Delays, topic, code: None, message }
     }
 
-    fn informs(topic: &'static str, message: String) -> Self {
-        Self { impact: Impact::Informs, topic, code: None, message }
+    fn informs(topic: &'static str, message: impl Into<String>) -> Self {
+        Self { impact: Impact::Informs, topic, code: None, message: message.into() }
     }
 }
 
@@ -85,7 +85,7 @@ impl Machine {
             return Some(Explanation::refuses("control", code, message));
         }
         let (scope, lock) = self.control_lock_of(tag.device())?;
-        let requested = lock.handover_request.as_ref().map_or_else(String::new, |request| format!("; {} has asked for it", request.actor));
+        let requested = lock.handover_request.as_ref().map_or_else(String::new, |request| format!("; {} has requested it", request.actor));
         let until = text::time_of_day(lock.until);
         Some(Explanation::informs("control", format!("{actor} has control of {scope} until {until}{requested}")))
     }
@@ -98,7 +98,12 @@ impl Machine {
             let message = match view.defeat() {
                 Some(defeat) => {
                     let until = text::time_of_day(defeat.until);
-                    format!("{name} is defeated by {} until {until}: {}; {}", defeat.by, defeat.reason, view.describe_requirement())
+                    format!(
+                        "{name} is defeated by {} until {until}: {}; {}",
+                        defeat.by,
+                        defeat.reason,
+                        view.describe_requirement().as_str()
+                    )
                 }
                 None => format!("{name} is healthy: {}", view.spec.require),
             };
@@ -123,14 +128,14 @@ impl Machine {
         }
         if self.ownership(tag.segment()).owner.is_none() {
             let cause = self.placement(tag.segment()).map_or_else(String::new, |placement| format!(": {}", placement.summary));
-            explanations.push(Explanation::delays("owner", format!("no node drives {}{cause}", tag.segment())));
+            explanations.push(Explanation::delays("owner", format!("{} has no owner{cause}", tag.segment())));
         }
         explanations
     }
 }
 
 fn explain_limits(tag: &TagPath, spec: &TagSpec) -> Vec<Explanation> {
-    let limits = spec.limits.map(|limits| format!("{tag} takes {} to {}", limits.min, limits.max));
+    let limits = spec.limits.map(|limits| format!("{tag} accepts {} to {}", limits.min, limits.max));
     let safe = spec.safe.as_ref().map(|safe| format!("the safe value {} may be set at any time", text::tag_value(Some(spec), safe)));
     let with_unit = |message: String| Explanation::informs("limits", text::with_unit(&message, &spec.unit));
     limits.map(with_unit).into_iter().chain(safe.map(|message| Explanation::informs("limits", message))).collect()

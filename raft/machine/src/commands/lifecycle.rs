@@ -23,16 +23,16 @@ use crate::commands::CommandPhase;
 use crate::invariant::Invariant;
 use crate::reply::Effect;
 use crate::state::{CommandKind, Setpoint, TagCommand};
-use crate::text::{MESSAGE_LEN_MAX, truncate};
+use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, NodeId, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, TagPath, Timestamp, Value};
 use std::sync::Arc;
 
 /// One state transition of a command.
 pub(crate) struct CommandStep {
     pub(crate) state: CommandState,
     pub(crate) time: Timestamp,
-    pub(crate) error: Option<(ErrorCode, String)>,
+    pub(crate) error: Option<(ErrorCode, Message)>,
     /// The node that reported the step.
     pub(crate) owner: Option<NodeId>,
     /// Present only with `dispatched`.
@@ -119,7 +119,7 @@ impl Machine {
         let changed = Arc::make_mut(&mut record);
         let earliest = changed.steps.last().map_or(step.time, |last| last.1);
         changed.steps.push((step.state, step.time.max(earliest)));
-        changed.error = step.error.map(|(code, message)| (code, truncate(message, MESSAGE_LEN_MAX)));
+        changed.error = step.error.map(|(code, message)| (code, self.stored(message, MESSAGE_LEN_MAX)));
         changed.owner = step.owner.or(changed.owner);
         if let Some(intent) = step.intent {
             (changed.probe_before, changed.dispatched_epoch) = (intent.probe_before, Some(intent.epoch));
@@ -135,7 +135,7 @@ impl Machine {
     }
 
     /// Ends a command by the state machine's own decision, without a report from an owner.
-    pub(crate) fn end_command(&mut self, id: &CommandId, state: CommandState, error: (ErrorCode, String), effects: &mut Vec<Effect>) {
+    pub(crate) fn end_command(&mut self, id: &CommandId, state: CommandState, error: (ErrorCode, Message), effects: &mut Vec<Effect>) {
         let step = CommandStep { state, time: self.time, error: Some(error), owner: None, intent: None };
         self.advance_command(id, step, effects);
     }

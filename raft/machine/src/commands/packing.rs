@@ -1,7 +1,7 @@
 //! Packs a setpoint command into a few bytes. The bytes stay in this process's memory, so their layout may change in any version.
 
 use crate::state::{ActionCall, CommandKind, TagCommand};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath, Timestamp, Value};
 
 /// Packs the fields that a setpoint uses. The first 16 bytes are the id.
 pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
@@ -20,7 +20,7 @@ pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
     out.steps(&record.steps, record.deadline);
     out.optional(record.error.as_ref(), |out, (code, message)| {
         out.number(code.number().into());
-        out.text(message);
+        out.variant(message.has_id().into()).text(message.as_stored());
     });
     out.optional(record.owner.map(|owner| owner.0), Writer::number);
     out.optional(record.ramp_per_s, Writer::float);
@@ -174,8 +174,9 @@ impl<'b> Reader<'b> {
         Some(steps)
     }
 
-    fn error(&mut self) -> Option<(ErrorCode, String)> {
+    fn error(&mut self) -> Option<(ErrorCode, Message)> {
         let code = ErrorCode::from_number(u16::try_from(self.number()?).ok()?)?;
-        Some((code, self.text()?.to_owned()))
+        let has_id = self.byte()? != 0;
+        Some((code, Message::from_stored(self.text()?.to_owned(), has_id)))
     }
 }

@@ -18,7 +18,7 @@ use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::text::{MESSAGE_LEN_MAX, truncate};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, NodeId};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, msg};
 use std::time::Duration;
 
 /// How far an owner's clock may be ahead of the site time. A later step time is clamped to this bound. Clocks usually differ by
@@ -63,9 +63,8 @@ impl Machine {
             self.commands.update_call(&report.id, |call| call.result.clone_from(&report.output));
         }
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
-        let stop_code = (report.state == CommandState::Cancelled).then_some(ErrorCode::Cancelled);
-        let error =
-            default_code(report.state).or(stop_code).map(|code| report.error.clone().unwrap_or_else(|| (code, code.summary().to_owned())));
+        let reported = report.error.clone().map(|(code, text)| (code, text.into()));
+        let error = default_error(report.state).map(|default| reported.unwrap_or(default));
         if let (CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired, Some((_, cause))) = (report.state, &error) {
             self.raise_ramp_failed(&report.id, cause, effects);
         }
@@ -91,15 +90,15 @@ impl Machine {
             return;
         }
         let (state, code, circumstance) = if ownership.epoch == Epoch(0) {
-            (CommandState::Expired, ErrorCode::Expired, format!("before anybody owned {segment}"))
+            (CommandState::Expired, ErrorCode::Expired, msg!(before_first_owner, segment))
         } else if record.kind == CommandKind::Action && !self.is_stop(record) {
             // An action is sent only after its owner's `dispatched` report is committed.
-            (CommandState::Expired, ErrorCode::Expired, format!("before an owner of {segment} had begun"))
+            (CommandState::Expired, ErrorCode::Expired, msg!(before_owner_started, segment))
         } else {
-            let circumstance = format!("while nobody owned {segment}; whether an earlier owner had begun is not known");
+            let circumstance = msg!(while_without_owner, segment);
             (CommandState::Unknown, ErrorCode::OutcomeUnknown, circumstance)
         };
-        let message = format!("{}: the deadline passed {circumstance}", record.tag);
+        let message = msg!(deadline_passed, record.tag, circumstance);
         self.end_command(id, state, (code, message), effects);
     }
 }
@@ -112,17 +111,19 @@ fn is_progress(record: &TagCommand, report: &CommandReport) -> bool {
 
 /// Returns whether an owner may report this state. The state machine decides on the other states.
 fn is_reportable(state: CommandState) -> bool {
-    matches!(state, CommandState::Dispatched | CommandState::Written | CommandState::Verified) || default_code(state).is_some()
+    matches!(state, CommandState::Dispatched | CommandState::Written | CommandState::Verified)
+        || (state != CommandState::Cancelled && default_error(state).is_some())
 }
 
 /// Returns the default error code for a failure that an owner reports without a code. Returns `None` if the state is not a failure that an
 /// owner may report.
-fn default_code(state: CommandState) -> Option<ErrorCode> {
+fn default_error(state: CommandState) -> Option<(ErrorCode, Message)> {
     match state {
-        CommandState::Expired => Some(ErrorCode::Expired),
-        CommandState::Failed => Some(ErrorCode::WriteFailed),
-        CommandState::VerifyFailed => Some(ErrorCode::VerifyFailed),
-        CommandState::Unknown => Some(ErrorCode::OutcomeUnknown),
+        CommandState::Expired => Some((ErrorCode::Expired, msg!(reported_expired))),
+        CommandState::Failed => Some((ErrorCode::WriteFailed, msg!(reported_failed))),
+        CommandState::VerifyFailed => Some((ErrorCode::VerifyFailed, msg!(reported_unverified))),
+        CommandState::Unknown => Some((ErrorCode::OutcomeUnknown, msg!(reported_unknown))),
+        CommandState::Cancelled => Some((ErrorCode::Cancelled, msg!(reported_cancelled))),
         _ => None,
     }
 }

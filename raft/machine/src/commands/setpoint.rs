@@ -19,14 +19,14 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{FeatureLevel, Machine, RequestOrigin, SetpointRequest};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg};
 use std::sync::Arc;
 
 /// The reason why a request is stored as rejected or expired instead of committed.
 pub(crate) struct CommandRefusal {
     pub(crate) state: CommandState,
     pub(crate) code: ErrorCode,
-    pub(crate) message: String,
+    pub(crate) message: Message,
 }
 
 impl Machine {
@@ -37,7 +37,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
+            return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
         }
         if let Some(existing) = self.commands.get(&request.id) {
             return check_retry(existing, &request).map(Reply::Command);
@@ -45,38 +45,48 @@ impl Machine {
         check_text_lengths(&request, &origin)?;
         let validated = self.validate_setpoint(&request, &origin);
         self.consume_selection(&request.tag, &request.id);
+        let refusal = validated.as_ref().err().map(|refusal| refusal.message.clone());
         let record = match validated {
             Ok(accepted) => self.commit_setpoint(request, origin, accepted, effects),
             Err(refusal) => self.refuse_setpoint(request, origin, refusal, effects),
         };
-        Ok(Reply::Command(record))
+        Ok(self.command_reply(record, refusal))
+    }
+
+    /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so the reply gets the one that has.
+    pub(crate) fn command_reply(&self, mut record: Arc<TagCommand>, refusal: Option<Message>) -> Reply {
+        if let Some(message) = refusal.filter(|_| self.feature_level() < FeatureLevel::Four) {
+            let error = record.error.as_ref().map(|(code, _)| (*code, text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX)));
+            Arc::make_mut(&mut record).error = error;
+        }
+        Reply::Command(record)
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
     fn validate_setpoint(&self, request: &SetpointRequest, origin: &RequestOrigin) -> Result<Value, CommandRefusal> {
         let rejected = |code, message| CommandRefusal { state: CommandState::Rejected, code, message };
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
+        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         if spec.action.is_some() {
-            return Err(rejected(ErrorCode::TagIsAction, format!("{tag} has no setpoint: writing it does something")));
+            return Err(rejected(ErrorCode::TagIsAction, msg!(tag_is_action, tag)));
         }
         if request.ramp_per_s.is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
             || (request.ramp_per_s.is_some() && !spec.value_type.is_number())
         {
-            return Err(rejected(ErrorCode::BadRamp, format!("{tag} cannot be approached at that rate")));
+            return Err(rejected(ErrorCode::BadRamp, msg!(invalid_ramp_rate, tag)));
         }
         let accepted = self.admit_write((tag, spec), &request.value, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         let revision = self.setpoints.get(tag).map_or(Revision(0), |setpoint| setpoint.revision);
         if let Some(expected) = request.expected_revision.filter(|expected| *expected != revision) {
-            return Err(rejected(ErrorCode::RevisionConflict, format!("the setpoint of {tag} has revision {revision}, not {expected}")));
+            return Err(rejected(ErrorCode::RevisionConflict, msg!(revision_conflict, tag, revision, expected)));
         }
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(ErrorCode::BadDeadline, format!("{tag}: the deadline is more than {hours} hours ahead")));
+            return Err(rejected(ErrorCode::BadDeadline, msg!(deadline_too_far, tag, hours)));
         }
         if request.deadline <= self.time {
-            let message = format!("{tag}: the deadline had passed when the command was committed");
+            let message = msg!(setpoint_expired, tag);
             return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
         }
         Ok(accepted)
@@ -90,7 +100,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
-            let error = (ErrorCode::Superseded, format!("command {} took its place", request.id));
+            let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);
         }
         let previous = self.setpoints.get(&request.tag).map(Arc::clone);
@@ -113,7 +123,7 @@ impl Machine {
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
         let record = self.store_setpoint_command(request, origin, Ok((accepted, revision)), effects);
-        self.audit_command(&record, previous.as_ref().map(|previous| &previous.value), detail);
+        self.audit_command(&record, previous.as_ref().map(|previous| &previous.value), detail.into());
         record
     }
 
@@ -129,7 +139,7 @@ impl Machine {
         refusal: CommandRefusal,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        let refusal = CommandRefusal { message: text::truncate(refusal.message, MESSAGE_LEN_MAX), ..refusal };
+        let refusal = CommandRefusal { message: self.stored(refusal.message, MESSAGE_LEN_MAX), ..refusal };
         let message = refusal.message.clone();
         let record = self.store_setpoint_command(request, origin, Err(refusal), effects);
         self.audit_command(&record, None, message);
@@ -202,12 +212,12 @@ fn check_retry(existing: &Arc<TagCommand>, request: &SetpointRequest) -> Result<
         return Ok(Arc::clone(existing));
     }
     let describe = |tag: &TagPath, value: &Value, expected: Option<Revision>| {
-        let condition = expected.map_or(String::new(), |revision| format!(" if at revision {revision}"));
-        format!("{tag} = {} ({}){condition}", text::truncate(text::value(value), 100), value.kind())
+        let condition = expected.map_or_else(Message::default, |revision| msg!(if_at_revision, revision));
+        joined!(format!("{tag} = {} ({})", text::truncate(text::value(value), 100), value.kind()), condition)
     };
     let stored = describe(&existing.tag, &existing.requested, existing.expected_revision);
     let received = describe(&request.tag, &request.value, request.expected_revision);
-    Err(Rejection::new(ErrorCode::CommandIdReused, format!("command {} was {stored}, not {received}", request.id)))
+    Err(Rejection::new(ErrorCode::CommandIdReused, msg!(retry_differs, request.id, stored, received)))
 }
 
 /// Compares two values to recognize a retry. They are compared bit by bit, except that all NaNs are equal.

@@ -8,7 +8,8 @@ use crate::audit::AuditEvent;
 use crate::reply::{Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted, truncate};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::ErrorCode;
+use labkeeper_model::message::Argument;
+use labkeeper_model::{ErrorCode, msg};
 use sha2::{Digest as _, Sha256};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -31,15 +32,15 @@ pub fn check_name(kind: DocumentKind, name: &str) -> Result<(), Rejection> {
         return Ok(());
     }
     let name = quoted(&truncate(name.to_owned(), 2 * NAME_BYTES_MAX));
-    let rule = format!("use 1 to {NAME_BYTES_MAX} lowercase letters, digits, '-' and '_', and start with a letter or digit");
-    Err(Rejection::new(ErrorCode::DocumentInvalid, format!("{name} is not a valid {kind} name: {rule}")))
+    let rule = msg!(document_name_rule, NAME_BYTES_MAX);
+    Err(Rejection::new(ErrorCode::DocumentInvalid, msg!(invalid_document_name, name, kind, rule)))
 }
 
-fn check_limit(subject: &str, amount: usize, unit: &str, limit: usize) -> Result<(), Rejection> {
+fn check_limit(subject: impl Argument, amount: usize, unit: &str, limit: usize) -> Result<(), Rejection> {
     if amount <= limit {
         return Ok(());
     }
-    Err(Rejection::new(ErrorCode::DocumentLimit, format!("{subject} would have {amount} {unit}, and the limit is {limit}")))
+    Err(Rejection::new(ErrorCode::DocumentLimit, msg!(document_limit, subject, amount, unit, limit)))
 }
 
 fn image_hashes(revision: &DocumentRevision) -> impl Iterator<Item = &str> {
@@ -58,12 +59,12 @@ impl DocumentChange {
     pub fn check(&self) -> Result<(), Rejection> {
         check_name(self.kind, &self.name)?;
         let Some(content) = &self.content else { return Ok(()) };
-        check_limit(&self.target(), content.text.len(), "bytes", TEXT_BYTES_MAX)?;
-        check_limit(&self.target(), content.images.len(), "images", DOCUMENT_IMAGES_MAX)?;
+        check_limit(self.target(), content.text.len(), "bytes", TEXT_BYTES_MAX)?;
+        check_limit(self.target(), content.images.len(), "images", DOCUMENT_IMAGES_MAX)?;
         for (file, hash) in &content.images {
             check_len("an image's file name", file, NAME_BYTES_MAX)?;
             let bytes = self.new_images.get(hash).map_or(0, |image| image.len());
-            check_limit(&format!("image {file}"), bytes, "bytes", IMAGE_BYTES_MAX)?;
+            check_limit(msg!(image_named, file), bytes, "bytes", IMAGE_BYTES_MAX)?;
         }
         Ok(())
     }
@@ -89,10 +90,10 @@ impl Documents {
         let Some(expected) = change.expected_revision.filter(|expected| *expected != current) else { return Ok(()) };
         let target = change.target();
         let message = match self.history(change.kind, &change.name).last() {
-            None => format!("{target} does not exist"),
-            Some(last) if last.content.is_none() => format!("{target} was deleted by {}", last.author),
-            Some(last) if expected == 0 => format!("{target} already exists: {} saved revision {current}", last.author),
-            Some(last) => format!("{target} was changed by {}: it has revision {current}, and you edited revision {expected}", last.author),
+            None => msg!(unknown_document, target),
+            Some(last) if last.content.is_none() => msg!(document_was_deleted, target, last.author),
+            Some(last) if expected == 0 => msg!(document_exists, target, last.author, current),
+            Some(last) => msg!(document_was_changed, target, last.author, current, expected),
         };
         Err(Rejection::new(ErrorCode::DocumentConflict, message))
     }
@@ -101,10 +102,10 @@ impl Documents {
     fn check_capacity(&self, change: &DocumentChange) -> Result<(), Rejection> {
         let Some(content) = &change.content else { return Ok(()) };
         let others = self.list(change.kind).filter(|(name, ..)| *name != change.name).count();
-        check_limit("the site", others.saturating_add(1), &format!("{}s", change.kind), DOCUMENTS_MAX)?;
+        check_limit(msg!(the_site), others.saturating_add(1), &format!("{}s", change.kind), DOCUMENTS_MAX)?;
         let image = |hash: &str| self.images.get(hash).or_else(|| change.new_images.get(hash));
         if let Some((file, _)) = content.images.iter().find(|(_, hash)| image(hash.as_str()).is_none()) {
-            return Err(Rejection::new(ErrorCode::DocumentInvalid, format!("the site does not have image {file}; add the file again")));
+            return Err(Rejection::new(ErrorCode::DocumentInvalid, msg!(image_missing, file)));
         }
         let mut used: BTreeSet<&str> = content.images.values().map(String::as_str).collect();
         for ((kind, name), revisions) in &self.revisions {
@@ -113,7 +114,7 @@ impl Documents {
             }
         }
         let bytes: usize = used.into_iter().map(|hash| image(hash).map_or(0, |data| data.len())).sum();
-        check_limit("the site's images", bytes, "bytes", IMAGES_BYTES_MAX)
+        check_limit(msg!(images_of_site), bytes, "bytes", IMAGES_BYTES_MAX)
     }
 
     /// Drops the documents that were deleted longest ago, the earlier revisions that exceed a limit, and the images that are then unused.
@@ -184,7 +185,7 @@ impl Machine {
     /// Saves or deletes a document. Saving the current content again succeeds and changes nothing.
     pub(crate) fn change_document(&mut self, change: DocumentChange, actor: &str, reason: &str) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "screens and presets need feature level 3"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(documents_need_level_3)));
         }
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
@@ -192,11 +193,11 @@ impl Machine {
         let target = change.target();
         let current = self.documents.current(change.kind, &change.name).map(|(_, content)| content);
         let verb = match (current, change.content.as_ref()) {
-            (None, None) => return Err(Rejection::new(ErrorCode::UnknownDocument, format!("{target} does not exist"))),
+            (None, None) => return Err(Rejection::new(ErrorCode::UnknownDocument, msg!(unknown_document, target))),
             (Some(old), Some(new)) if old == new => return Ok(Reply::Done),
-            (None, Some(_)) => "created",
-            (Some(_), Some(_)) => "saved",
-            (Some(_), None) => "deleted",
+            (None, Some(_)) => msg!(document_created),
+            (Some(_), Some(_)) => msg!(document_saved),
+            (Some(_), None) => msg!(document_deleted),
         };
         self.documents.check_revision(&change)?;
         self.documents.check_capacity(&change)?;
@@ -218,7 +219,7 @@ impl Machine {
             actor,
             action: kind.as_str(),
             target: &target,
-            detail: format!("{verb}: revision {number}"),
+            detail: msg!(document_revision, verb, number),
             reason,
         });
         Ok(Reply::Done)

@@ -6,7 +6,7 @@ use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
 
 impl Machine {
     pub(super) fn reset_interlock(
@@ -19,13 +19,13 @@ impl Machine {
         self.check_interlock_op(interlock, actor, reason)?;
         let view = self.interlock(interlock.as_str());
         if let Some(view) = view.filter(|view| matches!(view.status(), InterlockStatus::Tripped | InterlockStatus::Unknown)) {
-            let message = format!("{interlock} cannot be reset: {}", view.describe_requirement());
+            let message = msg!(reset_while_tripped, interlock, view.describe_requirement());
             return Err(Rejection::new(ErrorCode::ResetWhileTripped, message));
         }
         // Resetting an interlock that is not latched succeeds, so that a retry is harmless.
         let Some(state) = self.interlocks.states.get_mut(interlock).filter(|state| state.latched) else { return Ok(Reply::Done) };
         state.latched = false;
-        let detail = format!("reset; it had tripped: {}", std::mem::take(&mut state.latch_cause));
+        let detail = msg!(interlock_reset, std::mem::take(&mut state.latch_cause));
         self.write_audit(AuditEvent { actor, action: "interlock", target: interlock.as_str(), detail, reason });
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
@@ -41,11 +41,11 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.check_interlock_op(interlock, actor, reason)?;
         if actor.is_empty() || reason.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, "an interlock is defeated by somebody, for a reason: one of them is empty"));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(defeat_needs_reason)));
         }
         if until <= self.time || until > self.time.saturating_add(DEFEAT_MAX) {
             let hours = DEFEAT_MAX.as_secs() / 3_600;
-            let message = format!("{interlock} is defeated until a time that is ahead, by {hours} hours at most");
+            let message = msg!(invalid_defeat_time, interlock, hours);
             return Err(Rejection::new(ErrorCode::BadDefeatTime, message));
         }
         let existing = self.interlocks.states.get(interlock).and_then(|state| state.defeat.as_ref());
@@ -55,7 +55,7 @@ impl Machine {
             return Ok(Reply::Done);
         }
         self.interlocks.states.entry(interlock.clone()).or_default().defeat = Some(defeat);
-        let detail = format!("defeated until {}", text::time_of_day(until));
+        let detail = msg!(interlock_defeated, text::time_of_day(until));
         self.write_audit(AuditEvent { actor, action: "interlock", target: interlock.as_str(), detail, reason });
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
@@ -70,7 +70,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.check_interlock_op(interlock, actor, reason)?;
         if self.clear_defeat(interlock) {
-            let detail = "in force again".to_owned();
+            let detail = msg!(defeat_ended);
             self.write_audit(AuditEvent { actor, action: "interlock", target: interlock.as_str(), detail, reason });
             self.interlock_changed(interlock, effects);
         }
@@ -83,7 +83,7 @@ impl Machine {
         let expired = self.interlocks.states.iter().filter(|(_, state)| has_expired(state));
         for interlock in expired.map(|(interlock, _)| interlock.clone()).collect::<Vec<_>>() {
             self.clear_defeat(&interlock);
-            let detail = "in force again: the time of its defeat is over".to_owned();
+            let detail = msg!(defeat_expired);
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: interlock.as_str(), detail, reason: "" });
             self.interlock_changed(&interlock, effects);
         }
@@ -108,6 +108,6 @@ impl Machine {
         if self.site.interlocks.contains_key(interlock) {
             return Ok(());
         }
-        Err(Rejection::new(ErrorCode::UnknownInterlock, format!("the site has no interlock {interlock}")))
+        Err(Rejection::new(ErrorCode::UnknownInterlock, msg!(unknown_interlock, interlock)))
     }
 }

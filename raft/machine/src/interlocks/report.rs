@@ -7,7 +7,7 @@ use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{self, MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{AlarmId, CommandState, Epoch, ErrorCode, Name, NodeId, TagPath};
+use labkeeper_model::{AlarmId, CommandState, Epoch, ErrorCode, Name, NodeId, TagPath, msg};
 
 /// The content of one report.
 pub(super) struct InterlockReport {
@@ -69,11 +69,11 @@ impl Machine {
                     state.forced.clear();
                 }
                 latch(&mut state, stage, reason);
-                format!("tripped: {reason}")
+                msg!(interlock_tripped, reason)
             }
             Verdict::Healthy => {
                 state.forced.clear();
-                if state.latched { "what it requires holds again; it waits for a reset".to_owned() } else { "healthy".to_owned() }
+                if state.latched { msg!(interlock_latched) } else { msg!(interlock_healthy) }
             }
         };
         // The very first verdict is not audited if it is healthy.
@@ -95,7 +95,7 @@ impl Machine {
             self.cancel_move(tag, (&format!("interlock {interlock}"), ""), effects);
         }
         if !has_safe && self.interlocks.states.get_mut(interlock).is_some_and(|state| state.forced.insert(tag.clone())) {
-            let detail = format!("stopped by {interlock}");
+            let detail = msg!(stopped_by, interlock);
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: tag.as_str(), detail, reason: "" });
             effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
         }
@@ -109,7 +109,7 @@ impl Machine {
             return;
         }
         let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
-        let detail = format!("driven to its safe value {} by {interlock}", text::with_unit(&text::value(&safe), unit));
+        let detail = msg!(safe_value_forced, text::with_unit(&text::value(&safe), unit), interlock);
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: tag.as_str(), detail, reason: "" });
         if self.setpoints.get(tag).is_some_and(|setpoint| setpoint.value != safe) {
             let drift = Drift { outcome: ReconcileOutcome::DrivenSafe { actual: safe }, epoch, since: self.time };
@@ -131,7 +131,7 @@ impl Machine {
             if self.stop_action(&tag).is_some() {
                 self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
             } else if spec.safe.is_some() {
-                let message = format!("interlock {interlock}: it tripped after the command was accepted");
+                let message = msg!(tripped_after_acceptance, interlock);
                 self.end_command(&id, CommandState::Failed, (ErrorCode::InterlockTripped, message), effects);
             }
         }
@@ -143,17 +143,16 @@ impl Machine {
         let priority = self.site.interlocks.get(interlock).map_or_else(Default::default, |spec| spec.priority);
         let state = self.interlocks.states.get(interlock).cloned().unwrap_or_default();
         let (tripped, reason) = match &state.verdict {
-            Some(Verdict::Tripped { reason }) => (true, reason.clone()),
-            _ => (state.latched, format!("waits for a reset after: {}", state.latch_cause)),
+            Some(Verdict::Tripped { reason }) => (true, reason.as_str().into()),
+            _ => (state.latched, msg!(needs_reset_after, state.latch_cause)),
         };
         if tripped && state.defeat.is_none() && state.epoch != Epoch(0) && self.feature_level() >= FeatureLevel::Four {
             self.end_forced_setpoints(interlock, effects);
         }
-        self.set_internal_alarm(&AlarmId::interlock_tripped(interlock), tripped, priority, &reason, effects);
-        let describe_defeat =
-            |defeat: &super::Defeat| format!("by {} until {}: {}", defeat.by, text::time_of_day(defeat.until), defeat.reason);
+        self.set_internal_alarm(&AlarmId::interlock_tripped(interlock), tripped, priority, reason, effects);
+        let describe_defeat = |defeat: &super::Defeat| msg!(defeated_by, defeat.by, text::time_of_day(defeat.until), defeat.reason);
         let defeated = state.defeat.as_ref().map(describe_defeat);
-        let text = defeated.as_deref().unwrap_or("");
+        let text = defeated.clone().unwrap_or_default();
         self.set_internal_alarm(&AlarmId::interlock_defeated(interlock), defeated.is_some(), priority, text, effects);
     }
 

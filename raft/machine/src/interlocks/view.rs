@@ -4,7 +4,7 @@ use super::{Defeat, InterlockState, Verdict};
 use crate::Machine;
 use crate::text;
 use labkeeper_model::site::InterlockSpec;
-use labkeeper_model::{Epoch, ErrorCode, Name, TagPath, Value};
+use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Value, msg};
 use std::fmt;
 
 /// The status of an interlock. A defeat is tracked separately.
@@ -74,12 +74,12 @@ impl InterlockView<'_> {
 
     /// Describes the state of the requirement.
     #[must_use]
-    pub fn describe_requirement(&self) -> String {
+    pub fn describe_requirement(&self) -> Message {
         match (self.status(), &self.state.verdict) {
-            (InterlockStatus::Tripped, Some(Verdict::Tripped { reason })) => reason.clone(),
-            (InterlockStatus::Latched, _) => format!("it waits for a reset, as it had tripped: {}", self.state.latch_cause),
-            (InterlockStatus::Healthy, _) => "what it requires holds".to_owned(),
-            _ => "its owner has not evaluated it yet".to_owned(),
+            (InterlockStatus::Tripped, Some(Verdict::Tripped { reason })) => reason.as_str().into(),
+            (InterlockStatus::Latched, _) => msg!(interlock_needs_reset, self.state.latch_cause),
+            (InterlockStatus::Healthy, _) => msg!(interlock_condition_true),
+            _ => msg!(interlock_not_evaluated),
         }
     }
 }
@@ -110,7 +110,7 @@ impl Machine {
     ///
     /// # Errors
     /// Returns the code and a message that names the interlock.
-    pub(crate) fn check_interlocks(&self, tag: &TagPath, value: &Value) -> Result<(), (ErrorCode, String)> {
+    pub(crate) fn check_interlocks(&self, tag: &TagPath, value: &Value) -> Result<(), (ErrorCode, Message)> {
         let safe = self.site.tag(tag).is_some_and(|(_, spec)| spec.is_safe(value));
         match self.interlocks_of(tag).find(|(_, view)| !safe && view.blocks()) {
             None => Ok(()),
@@ -119,11 +119,11 @@ impl Machine {
     }
 
     /// Describes which interlock blocks a tag, why, and which value may still be set.
-    pub(crate) fn describe_blocked(&self, name: &Name, tag: &TagPath, view: &InterlockView<'_>) -> String {
+    pub(crate) fn describe_blocked(&self, name: &Name, tag: &TagPath, view: &InterlockView<'_>) -> Message {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
         let safe = spec.and_then(|spec| Some(text::with_unit(&text::tag_value(Some(spec), spec.safe.as_ref()?), &spec.unit)));
-        let exception = safe.map_or_else(String::new, |safe| format!(", except to {safe}"));
+        let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
         let (stage, reason) = (view.spec.stage.as_str(), view.describe_requirement());
-        format!("the {stage} {name} keeps {tag} from being driven{exception}: {reason}")
+        msg!(interlock_blocks, stage, name, tag, exception, reason)
     }
 }

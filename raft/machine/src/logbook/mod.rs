@@ -15,7 +15,7 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted};
 use crate::{FeatureLevel, Machine, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, LogIndex, Name, Scope, TagPath, Timestamp};
+use labkeeper_model::{AlarmId, CommandId, ErrorCode, LogIndex, Message, Name, Scope, TagPath, Timestamp, msg};
 
 /// Maximum length of a note's text, and of its reference to a trend. It is about a page of text, or a URL with ten long tags.
 pub const NOTE_TEXT_BYTES_MAX: usize = 4 << 10;
@@ -57,17 +57,17 @@ impl LogbookOp {
     pub fn check(&self) -> Result<(), Rejection> {
         let Some(content) = self.content() else { return Ok(()) };
         if content.text.trim_ascii().is_empty() {
-            return Err(bad_request("the note has no text"));
+            return Err(bad_request(msg!(note_has_no_text)));
         }
         check_len("the note's text", &content.text, NOTE_TEXT_BYTES_MAX)?;
         check_len("the note's trend", &content.trend, NOTE_TEXT_BYTES_MAX)?;
         if content.about.len() > NOTE_SUBJECTS_MAX {
-            return Err(bad_request(format!("the note names {} tags and devices, more than {NOTE_SUBJECTS_MAX}", content.about.len())));
+            return Err(bad_request(msg!(note_has_too_many_subjects, content.about.len(), NOTE_SUBJECTS_MAX)));
         }
         content.about.iter().try_for_each(|subject| check_len("the name of a tag or device", subject, SUBJECT_LEN_MAX))?;
         let valid_times = 0..=Timestamp(i64::MAX).as_millis();
         if content.at_ms.iter().chain(&content.end_ms).any(|time| !valid_times.contains(time)) {
-            return Err(bad_request("the note's times must be between the years 1970 and 2262"));
+            return Err(bad_request(msg!(note_times_out_of_range)));
         }
         Ok(())
     }
@@ -90,8 +90,8 @@ impl LogbookOp {
     }
 }
 
-fn bad_request(message: impl Into<String>) -> Rejection {
-    Rejection::new(ErrorCode::BadRequest, message.into())
+fn bad_request(message: Message) -> Rejection {
+    Rejection::new(ErrorCode::BadRequest, message)
 }
 
 /// Returns the note's first subject, so that the operators of that device can read the audit entry.
@@ -132,7 +132,7 @@ impl Machine {
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "the logbook needs feature level 3"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(logbook_needs_level_3)));
         }
         op.check()?;
         match op {
@@ -143,8 +143,7 @@ impl Machine {
             LogbookOp::Prune { before_ms, exported } => self.prune_notes(before_ms, exported, origin),
         }
         if let Some(alarm) = AlarmId::parse(LOGBOOK_ALARM) {
-            let text =
-                "the logbook has reached 32 MiB, and refuses notes at 48 MiB; export and delete old notes with `labkeeper logbook prune`";
+            let text = msg!(logbook_almost_full);
             self.set_internal_alarm(&alarm, self.logbook.bytes() >= LOGBOOK_ALARM_BYTES, Priority::Medium, text, effects);
         }
         Ok(Reply::Done)
@@ -155,7 +154,7 @@ impl Machine {
         // The number saturates after 2^64 notes, which no site can write.
         let number = self.logbook.last_number().saturating_add(1);
         let note = Note { number, request_id, earlier: Vec::new(), current, pinned, log_index: self.applied };
-        self.store_note(note, if pinned { "added and pinned" } else { "added" }, "", actor)
+        self.store_note(note, if pinned { msg!(note_added_and_pinned) } else { msg!(note_added) }, "", actor)
     }
 
     fn edit_note(
@@ -166,36 +165,34 @@ impl Machine {
         pinned: Option<bool>,
         actor: &str,
     ) -> Result<(), Rejection> {
-        let unknown = || Rejection::new(ErrorCode::UnknownNote, format!("the logbook has no note {number}"));
+        let unknown = || Rejection::new(ErrorCode::UnknownNote, msg!(unknown_note, number));
         let mut note = self.logbook.note(number).ok_or_else(unknown)?.clone();
         let before = note.current.content.text.clone();
         let mut changes = Vec::new();
         if let Some(content) = content {
             if expected_revision != 0 && usize::try_from(expected_revision).ok() != Some(note.revision()) {
-                let message = format!("{} has saved revision {} of note {number} in the meantime", note.current.author, note.revision());
+                let message = msg!(note_conflict, note.current.author, note.revision(), number);
                 return Err(Rejection::new(ErrorCode::NoteConflict, message));
             }
             if content != note.current.content {
                 if note.revision() >= NOTE_VERSIONS_MAX {
-                    return Err(bad_request(format!(
-                        "note {number} has {NOTE_VERSIONS_MAX} versions, which is the limit; write a new note"
-                    )));
+                    return Err(bad_request(msg!(note_has_too_many_versions, number, NOTE_VERSIONS_MAX)));
                 }
                 let version = self.new_note_version(content, Some(&note.current.content), actor)?;
                 let replaced = std::mem::replace(&mut note.current, version);
                 note.earlier.push(replaced);
-                changes.push("edited");
+                changes.push(msg!(note_edited));
             }
         }
         if let Some(pinned) = pinned.filter(|pinned| *pinned != note.pinned) {
             note.pinned = pinned;
-            changes.push(if pinned { "pinned" } else { "unpinned" });
+            changes.push(if pinned { msg!(note_pinned) } else { msg!(note_unpinned) });
         }
         if changes.is_empty() {
             return Ok(());
         }
         note.log_index = self.applied;
-        self.store_note(note, &changes.join(" and "), &before, actor)
+        self.store_note(note, Message::join(changes, msg!(and)), &before, actor)
     }
 
     /// Completes and validates the content of a new version.
@@ -203,7 +200,7 @@ impl Machine {
         let written_ms = self.time.as_millis();
         let at_ms = content.at_ms.or(previous.and_then(|previous| previous.at_ms)).unwrap_or(written_ms);
         if content.end_ms.is_some_and(|end_ms| end_ms < at_ms) {
-            return Err(bad_request("the note's span ends before it begins"));
+            return Err(bad_request(msg!(note_span_ends_before_it_begins)));
         }
         let mut about: Vec<String> = Vec::new();
         for subject in &content.about {
@@ -216,7 +213,7 @@ impl Machine {
         }
         let version = NoteVersion { content: NoteContent { at_ms: Some(at_ms), about, ..content }, author: actor.to_owned(), written_ms };
         if self.logbook.bytes() + version.bytes() > LOGBOOK_BYTES_MAX {
-            return Err(Rejection::new(ErrorCode::LogbookFull, "the logbook has reached its limit of 48 MiB"));
+            return Err(Rejection::new(ErrorCode::LogbookFull, msg!(logbook_full)));
         }
         Ok(version)
     }
@@ -229,16 +226,16 @@ impl Machine {
         let name = device_name(subject);
         let path = self.site.devices.get(name).map(|device| format!("{}/{name}", device.segment));
         path.filter(|path| subject == name || subject == path.as_str())
-            .ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, format!("the site has no tag or device {}", quoted(subject))))
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_note_subject, quoted(subject))))
     }
 
     /// Stores a new or changed note, and writes its audit entry.
-    fn store_note(&mut self, note: Note, change: &str, text_before: &str, actor: &str) -> Result<(), Rejection> {
+    fn store_note(&mut self, note: Note, change: Message, text_before: &str, actor: &str) -> Result<(), Rejection> {
         let content = &note.current.content;
         if note.pinned && content.about.is_empty() {
-            return Err(bad_request("a pinned note must name a tag or a device"));
+            return Err(bad_request(msg!(pinned_note_must_name_tag_or_device)));
         }
-        let detail = format!("note {} {change}", note.number);
+        let detail = msg!(note_changed, note.number, change);
         self.audit_change(
             AuditEvent { actor, action: "note", target: audit_target(content), detail, reason: "" },
             text_before,
@@ -252,7 +249,7 @@ impl Machine {
         let count_before = self.logbook.count();
         self.logbook.remove_where(|note| !note.pinned && note.end_ms() < before_ms && note.log_index <= exported);
         let remaining = self.logbook.count();
-        let detail = format!("pruned: {} deleted, {remaining} kept", count_before.saturating_sub(remaining));
+        let detail = msg!(notes_pruned, count_before.saturating_sub(remaining), remaining);
         self.write_audit(AuditEvent { actor: &origin.actor, action: "note", target: "logbook", detail, reason: &origin.reason });
     }
 }

@@ -29,7 +29,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, ErrorCode, Name, Timestamp};
+use labkeeper_model::{AlarmId, ErrorCode, Message, Name, Timestamp, msg};
 use std::sync::Arc;
 
 /// The leader's reports on the delivery of notifications. A report about a notification that has left the outbox is ignored, so a retry is
@@ -79,7 +79,7 @@ pub struct Notification {
     pub priority: Priority,
     /// The alarm's segment, if it has one.
     pub segment: Option<Name>,
-    pub text: String,
+    pub text: Message,
 }
 
 /// The prefix of the transitions that mean that an alarm has cleared.
@@ -147,7 +147,7 @@ impl Machine {
     }
 
     fn queue_notification(&mut self, route: &Name, notification: &Notification) {
-        self.notifications.push(route, notification, self.applied, self.time);
+        self.notifications.push(route, notification, self.applied, self.time, self.feature_level);
         if self.keeps_order(route) {
             self.notifications.retry_predecessor(self.time);
         }
@@ -155,7 +155,7 @@ impl Machine {
 
     fn record_delivery(&mut self, number: u64) {
         for earlier in self.overtaken_by(number) {
-            self.notifications.abandon(&earlier, "a newer notification about this alarm was delivered".to_owned());
+            self.notifications.abandon(&earlier, msg!(notification_overtaken));
         }
         if self.feature_level >= FeatureLevel::Four {
             self.notifications.mark_sent_and_recover(number, self.time);
@@ -172,9 +172,9 @@ impl Machine {
         }
         let Some(pending) = self.notifications.reschedule(number, attempt, &error, self.time) else { return };
         if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(&pending) {
-            self.notifications.give_up(&pending, format!("{error} (after {attempt} attempts)"));
+            self.notifications.give_up(&pending, msg!(failed_after_attempts, error, attempt));
         } else if (is_permanent || attempt >= ATTEMPTS_MAX) && !pending.is_about_own_route() {
-            self.notifications.set_failing(&pending.route, error);
+            self.notifications.set_failing(&pending.route, error.into());
         }
     }
 
@@ -191,10 +191,10 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if !self.site.routes.contains_key(route) {
-            return Err(Rejection::new(ErrorCode::UnknownRoute, format!("the site has no route {route}")));
+            return Err(Rejection::new(ErrorCode::UnknownRoute, msg!(unknown_route, route)));
         }
         let alarm = AlarmId::notify_test(route);
-        let text = truncate(format!("{actor} tests route {route}: {reason}"), MESSAGE_LEN_MAX);
+        let text = self.stored(msg!(route_test, actor, route, reason), MESSAGE_LEN_MAX);
         let notification = Notification {
             alarm,
             occurrence: 0,
@@ -204,8 +204,8 @@ impl Machine {
             segment: None,
             text,
         };
-        self.notifications.push(route, &notification, self.applied, self.time);
-        self.write_audit(AuditEvent { actor, action: "notify", target: route.as_str(), detail: "test".to_owned(), reason });
+        self.notifications.push(route, &notification, self.applied, self.time, self.feature_level);
+        self.write_audit(AuditEvent { actor, action: "notify", target: route.as_str(), detail: msg!(route_tested), reason });
         Ok(Reply::Done)
     }
 
@@ -244,9 +244,9 @@ impl Machine {
         if was_active == error.is_some() {
             return;
         }
-        let text = error.as_ref().map_or(String::new(), |error| format!("route {route} reaches nobody: {error}"));
-        let detail = if error.is_some() { text.clone() } else { "reaches somebody again, or is gone".to_owned() };
+        let text = error.as_ref().map_or_else(Message::default, |error| msg!(route_failing, route, error));
+        let detail = if error.is_some() { text.clone() } else { msg!(route_recovered) };
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "notify", target: route.as_str(), detail, reason: "" });
-        self.set_internal_alarm(&alarm, error.is_some(), FAILED_PRIORITY, &text, effects);
+        self.set_internal_alarm(&alarm, error.is_some(), FAILED_PRIORITY, text, effects);
     }
 }

@@ -1,8 +1,10 @@
 //! The outbox: pending notifications with their retry times, notifications that were given up, and statistics for each route.
 
 use super::Notification;
+use crate::FeatureLevel;
+use crate::text::{DETAIL_LEN_MAX, stored};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, LogIndex, Name, Timestamp};
+use labkeeper_model::{AlarmId, LogIndex, Message, Name, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +38,7 @@ pub struct PendingNotification {
     pub priority: Priority,
     /// The alarm's segment, if it has one.
     pub segment: Option<Name>,
-    pub text: String,
+    pub text: Message,
     /// The log entry in which the alarm changed.
     pub log_index: LogIndex,
     /// When the alarm changed, in site time.
@@ -46,7 +48,7 @@ pub struct PendingNotification {
     /// When the next attempt is due.
     pub next: Timestamp,
     /// Why the last attempt failed, or why the delivery was given up; empty before the first failure.
-    pub error: String,
+    pub error: Message,
     /// Whether the webhook has received the notification, so that only the mail is pending.
     pub posted: bool,
 }
@@ -88,7 +90,7 @@ pub struct RouteStats {
     /// The number of notifications that were given up.
     pub given_up: u64,
     /// The cause of the route's alarm, while that is active.
-    pub failing: Option<String>,
+    pub failing: Option<Message>,
     /// The recipients that the mail server rejects, and the cause.
     pub refused: Option<String>,
     /// The start of the webhook's response to the last test that it accepted.
@@ -167,11 +169,11 @@ impl Outbox {
     }
 
     /// Queues a notification for a route. If the outbox is full, the oldest notification is given up.
-    pub(super) fn push(&mut self, route: &Name, notification: &Notification, log_index: LogIndex, now: Timestamp) {
+    pub(super) fn push(&mut self, route: &Name, notification: &Notification, log_index: LogIndex, now: Timestamp, level: FeatureLevel) {
         if self.pending.len() >= OUTBOX_MAX
             && let Some((_, oldest)) = self.pending.pop_first()
         {
-            self.give_up(&oldest, format!("more than {OUTBOX_MAX} notices wait"));
+            self.give_up(&oldest, stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX));
         }
         // The number saturates after 2^64 notifications, which takes half a million years at one per microsecond.
         self.last = self.last.saturating_add(1);
@@ -189,7 +191,7 @@ impl Outbox {
             at: now,
             attempts: 0,
             next: now,
-            error: String::new(),
+            error: Message::default(),
             posted: false,
         };
         self.pending.insert(self.last, Arc::new(pending));
@@ -233,7 +235,7 @@ impl Outbox {
     /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule below feature level 4.
     pub(super) fn mark_failed(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) {
         if let Some(last) = self.reschedule(number, attempt, error, now).filter(|_| attempt >= ATTEMPTS_MAX) {
-            self.give_up(&last, format!("{error} (attempt {attempt} of {ATTEMPTS_MAX})"));
+            self.give_up(&last, stored(msg!(failed_at_attempt, error, attempt, ATTEMPTS_MAX), FeatureLevel::Three, DETAIL_LEN_MAX));
         }
     }
 
@@ -245,7 +247,7 @@ impl Outbox {
         let rescheduled = PendingNotification {
             attempts: attempt,
             next: now.saturating_add(backoff),
-            error: error.to_owned(),
+            error: error.into(),
             ..PendingNotification::clone(pending)
         };
         *pending = Arc::new(rescheduled);
@@ -253,7 +255,7 @@ impl Outbox {
     }
 
     /// Records the cause of a route's alarm.
-    pub(super) fn set_failing(&mut self, route: &Name, error: String) {
+    pub(super) fn set_failing(&mut self, route: &Name, error: Message) {
         self.routes.entry(route.clone()).or_default().failing = Some(error);
         self.dirty_routes.insert(route.clone());
     }
@@ -275,13 +277,13 @@ impl Outbox {
         self.routes.entry(route.clone()).or_default().test_response = Some(text).filter(|text| !text.is_empty());
     }
 
-    pub(super) fn give_up(&mut self, pending: &PendingNotification, error: String) {
+    pub(super) fn give_up(&mut self, pending: &PendingNotification, error: Message) {
         self.set_failing(&pending.route, error.clone());
         self.abandon(pending, error);
     }
 
     /// Gives a notification up without raising its route's alarm.
-    pub(super) fn abandon(&mut self, pending: &PendingNotification, error: String) {
+    pub(super) fn abandon(&mut self, pending: &PendingNotification, error: Message) {
         self.pending.remove(&pending.number);
         let stats = self.routes.entry(pending.route.clone()).or_default();
         stats.given_up = stats.given_up.saturating_add(1);

@@ -14,9 +14,9 @@ fn outbox(count: usize) -> Outbox {
             state: String::new(),
             priority: Priority::High,
             segment: None,
-            text: String::new(),
+            text: Message::default(),
         };
-        outbox.push(&route(), &notification, 7, Timestamp(0));
+        outbox.push(&route(), &notification, 7, Timestamp(0), FeatureLevel::NEWEST);
     }
     outbox
 }

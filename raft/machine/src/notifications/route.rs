@@ -44,7 +44,7 @@ mod tests {
             priority,
             state: String::new(),
             segment: segment.map(name),
-            text: String::new(),
+            text: "".into(),
         }
     }
 

@@ -21,16 +21,15 @@ pub use work::{ProgramCommands, Work};
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Reply};
-use crate::text::{MESSAGE_LEN_MAX, duration, truncate};
+use crate::text::{MESSAGE_LEN_MAX, duration};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
 use labkeeper_alarm::{Ack, Alarm};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandState, LogIndex, Name, TagPath, Timestamp};
+use labkeeper_model::{AlarmId, CommandState, LogIndex, Message, Name, TagPath, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const ALARM: &str = "system/outage/site";
-const ALARM_TEXT: &str = "Work is paused after an outage. Resume or end it on the Overview page, or with `labkeeper outage`.";
 
 /// The outage part of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +60,7 @@ pub struct Outage {
 pub enum OutageState {
     Checking,
     /// The work waits for a user, for this reason.
-    Paused(String),
+    Paused(Message),
     /// The work has continued after an outage that seemed to have this length.
     Continued(Duration),
 }
@@ -193,7 +192,7 @@ impl Machine {
             if self.work_using(|_| true).contains(&work) {
                 self.suspend(work.clone(), self.time, false, effects);
                 if !problem.is_empty() {
-                    self.pause_work(&work, &truncate(problem, MESSAGE_LEN_MAX), effects);
+                    self.pause_work(&work, problem.into(), effects);
                 }
             }
             return Reply::Done;
@@ -205,7 +204,7 @@ impl Machine {
         if problem.is_empty() {
             self.pause_if_too_long(&work, length, effects);
         } else {
-            self.pause_work(&work, &truncate(problem, MESSAGE_LEN_MAX), effects);
+            self.pause_work(&work, problem.into(), effects);
         }
         self.advance_restores(effects);
         Reply::Done
@@ -249,15 +248,16 @@ impl Machine {
 
     fn pause_if_too_long(&mut self, work: &Work, length: Duration, effects: &mut Vec<Effect>) {
         if length > self.site.resume_within && !self.site.resume_unattended {
-            let cause = format!("control did not return within {}", duration(self.site.resume_within));
-            self.pause_work(work, &cause, effects);
+            let cause = msg!(outage_too_long, duration(self.site.resume_within));
+            self.pause_work(work, cause, effects);
         }
     }
 
     /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails or the run ends.
-    fn pause_work(&mut self, work: &Work, cause: &str, effects: &mut Vec<Effect>) {
+    fn pause_work(&mut self, work: &Work, cause: Message, effects: &mut Vec<Effect>) {
+        let cause = self.stored(cause, MESSAGE_LEN_MAX);
         let Some(outage) = self.outages.work.get(work).filter(|_| !self.is_paused_by_outage(work)) else { return };
-        let paused = Outage { state: OutageState::Paused(cause.to_owned()), ..outage.clone() };
+        let paused = Outage { state: OutageState::Paused(cause.clone()), ..outage.clone() };
         for record in self.unwritten_commands_of(work) {
             let ramp = Work::Ramp(record.tag.clone());
             if let Some((id, _)) = self.identify_work(&ramp) {
@@ -266,7 +266,7 @@ impl Machine {
             }
         }
         self.outages.work.insert(work.clone(), paused);
-        let detail = format!("paused: {cause}");
+        let detail = msg!(paused_because, cause);
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "outage", target: &work.audit_target(), detail, reason: "" });
         // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence at the end of the entry.
         if AlarmId::parse(ALARM).and_then(|id| self.alarms.records().get(&id)).is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. })) {
@@ -300,7 +300,7 @@ impl Machine {
 
     fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
         if let Some(alarm) = AlarmId::parse(ALARM) {
-            self.set_internal_alarm(&alarm, is_active, Priority::High, ALARM_TEXT, effects);
+            self.set_internal_alarm(&alarm, is_active, Priority::High, msg!(work_paused), effects);
         }
     }
 }

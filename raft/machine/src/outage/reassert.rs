@@ -5,11 +5,10 @@ use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
 use labkeeper_model::site::{Priority, Takeover};
-use labkeeper_model::{AlarmId, CommandState, Epoch, Name, TagPath, Timestamp};
+use labkeeper_model::{AlarmId, CommandState, Epoch, Name, TagPath, Timestamp, msg};
 use std::time::Duration;
 
 const ALARM: &str = "system/outage/holds";
-const ALARM_TEXT: &str = "Setpoints were not written again after an outage. Find the held tags with `labkeeper cluster status`.";
 /// An owner reads a device and reports the end of its fault in either order. Both happen within the time limit of a takeover.
 const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -63,7 +62,7 @@ impl Machine {
             && let Some(alarm) = AlarmId::parse(ALARM)
         {
             let is_active = self.holds.iter().any(|(tag, hold)| hold.reason == HoldReason::Outage && self.drifts.contains_key(tag));
-            self.set_internal_alarm(&alarm, is_active, Priority::High, ALARM_TEXT, effects);
+            self.set_internal_alarm(&alarm, is_active, Priority::High, msg!(setpoints_held_after_outage), effects);
         }
     }
 }

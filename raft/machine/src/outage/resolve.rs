@@ -5,7 +5,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{Machine, RampOp, RequestOrigin, SetpointRequest};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, TagPath, Value};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Name, TagPath, Value, msg};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if self.suspension(work).is_none() {
-            let message = format!("{work} is not waiting after an outage; `labkeeper outage` lists the work that is");
+            let message = msg!(work_not_waiting, work);
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
         if resume {
@@ -32,7 +32,7 @@ impl Machine {
         } else {
             self.end_work(work, origin, effects)?;
         }
-        let detail = if resume { "resumed" } else { "ended" }.to_owned();
+        let detail = if resume { msg!(work_resumed) } else { msg!(work_ended) };
         self.write_audit(AuditEvent { actor, action: "outage", target: &work.audit_target(), detail, reason });
         self.advance_restores(effects);
         Ok(Reply::Done)
@@ -49,7 +49,7 @@ impl Machine {
 
     fn check_parent(&self, work: &Work) -> Result<(), Rejection> {
         let Some(parent) = self.suspended_parent(work).filter(|parent| self.is_paused_by_outage(parent)) else { return Ok(()) };
-        let message = format!("{work} is part of work that is paused after an outage; run `labkeeper outage resume {parent}`");
+        let message = msg!(parent_work_paused, work, parent);
         Err(Rejection::new(ErrorCode::BadRequest, message))
     }
 
@@ -78,7 +78,7 @@ impl Machine {
     }
 
     /// Refuses a resume that would fail at a write hold or an interlock, or that would pass another user's control lock.
-    fn check_work_may_write(&self, work: &Work, actor: &str) -> Result<(), (ErrorCode, String)> {
+    fn check_work_may_write(&self, work: &Work, actor: &str) -> Result<(), (ErrorCode, Message)> {
         if let Some(message) = self.tags_used_by(work).iter().find_map(|tag| self.describe_hold(tag)) {
             return Err((ErrorCode::Held, message));
         }
@@ -129,7 +129,7 @@ impl Machine {
         for record in self.unwritten_commands_of(work) {
             let has_started_ramp = self.ramp_of(&record).is_some() || self.suspension(&Work::Ramp(record.tag.clone())).is_some();
             if self.is_suspended(&record) && !has_started_ramp && !self.sets_safe_value(&record) {
-                let error = (ErrorCode::Cancelled, format!("ended by {actor} after an outage"));
+                let error = (ErrorCode::Cancelled, msg!(ended_after_outage, actor));
                 self.end_command(&record.id, CommandState::Cancelled, error, effects);
             }
         }
@@ -137,7 +137,7 @@ impl Machine {
 
     /// Sets a program's tag `running` to false. The program stays suspended until its process has that value.
     fn stop_program(&mut self, device: &Name, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
-        let unknown = || Rejection::new(ErrorCode::UnknownTag, format!("{device} has no tag running; add it with `labkeeper driver tags`"));
+        let unknown = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, device));
         let tag = self.running_tag(device).ok_or_else(unknown)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(unknown)?;
         let value =

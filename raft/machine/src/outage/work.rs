@@ -2,7 +2,7 @@
 
 use crate::restores::RestoreRow;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
-use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ impl Work {
         }
     }
 }
+
+text_arguments!(Work);
 
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,7 +11,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::NodeId;
+use labkeeper_model::{NodeId, msg};
 use std::time::Duration;
 
 /// How long after a handover its drain can be undone. It is the longest time for which a client can follow a drain.
@@ -29,7 +29,7 @@ impl Machine {
         let is_alive = self.sessions.get(&node).is_some_and(|session| session.alive);
         let is_needed = self.reach_view(node, segment).is_some_and(|view| view.have_all_failed && !view.has_reported_poor());
         if is_alive && is_needed && self.draining.remove(&node) {
-            let (name, detail) = (self.node_name(node), format!("takes segments again: no other node reaches the devices of {segment}"));
+            let (name, detail) = (self.node_name(node), msg!(drain_undone, segment));
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "drain", target: &name, detail, reason: "" });
             effects.push(Effect::NodesChanged);
         }
@@ -48,8 +48,8 @@ impl Machine {
         let name = self.nodes.get(&node).ok_or_else(|| unknown_node(node))?.name.to_string();
         let changed = if draining { self.draining.insert(node) } else { self.draining.remove(&node) };
         if changed {
-            let detail = if draining { "hands its segments over" } else { "takes segments again" };
-            self.write_audit(AuditEvent { actor, action: "drain", target: &name, detail: detail.to_owned(), reason });
+            let detail = if draining { msg!(drain_started) } else { msg!(drain_ended) };
+            self.write_audit(AuditEvent { actor, action: "drain", target: &name, detail, reason });
             effects.push(Effect::NodesChanged);
             self.review_placement(effects);
         }

@@ -3,20 +3,17 @@
 use crate::log_command::NodeInfo;
 use crate::ownership::reaches;
 use crate::{Machine, PlacementReason};
-use labkeeper_model::Name;
 use labkeeper_model::site::{Problem, PythonLink, PythonOptions, Severity, SiteSpec};
+use labkeeper_model::{Message, Name, joined, msg};
 use std::collections::BTreeMap;
-
-const DRIVER_REMEDY: &str = "run `labkeeper driver install` on those nodes";
-const PATH_REMEDY: &str = "check their connections to the devices, and run `labkeeper restart` there if this remains";
 
 /// A segment that several nodes are configured to reach, of which at most one can control it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoFailover {
     /// Which nodes lack which driver, or do not reach the devices.
-    pub cause: String,
+    pub cause: Message,
     /// How to restore failover.
-    pub remedy: &'static str,
+    pub remedy: Message,
 }
 
 impl Machine {
@@ -49,11 +46,10 @@ impl Machine {
         let owner = self.stored_ownership(segment).owner.filter(|owner| !is_poor(*owner))?;
         let standbys = self.placement(segment)?.candidates.into_iter().filter(|candidate| candidate.eligible && candidate.node != owner);
         let causes = standbys.map(|standby| {
-            matches!(standby.reason, PlacementReason::PoorReach { .. })
-                .then(|| format!("{} {}", self.node_name(standby.node), standby.reason))
+            matches!(standby.reason, PlacementReason::PoorReach { .. }).then(|| joined!(self.node_name(standby.node), " ", standby.reason))
         });
-        let causes = causes.collect::<Option<Vec<String>>>()?;
-        (!causes.is_empty()).then(|| NoFailover { cause: causes.join(", "), remedy: PATH_REMEDY })
+        let causes = causes.collect::<Option<Vec<Message>>>()?;
+        (!causes.is_empty()).then(|| NoFailover { cause: Message::join(causes, ", "), remedy: msg!(check_standby_connections) })
     }
 
     /// Returns a warning for each segment of `site` that would have no failover.
@@ -62,8 +58,8 @@ impl Machine {
         let warning = |(segment, no_failover): (Name, NoFailover)| Problem {
             severity: Severity::Warning,
             path: vec!["segments".to_owned(), segment.to_string()],
-            message: format!("no failover: {}", no_failover.cause),
-            remedy: no_failover.remedy.to_owned(),
+            message: msg!(no_failover, no_failover.cause),
+            remedy: no_failover.remedy,
         };
         self.segments_without_failover(site).into_iter().map(warning).collect()
     }
@@ -72,10 +68,10 @@ impl Machine {
         let candidates: Vec<&NodeInfo> = self.nodes.values().filter(|node| reaches(node, segment)).collect();
         let describe_obstacle = |node: &&NodeInfo| {
             let driver = drivers.iter().find(|driver| !node.driver_digests.contains(&driver.digest))?;
-            Some(format!("{} lacks the driver {} ({})", node.name, driver.code, driver.digest))
+            Some(msg!(node_lacks_driver, node.name, driver.code, driver.digest))
         };
-        let obstacles: Vec<String> = candidates.iter().filter_map(describe_obstacle).collect();
+        let obstacles: Vec<Message> = candidates.iter().filter_map(describe_obstacle).collect();
         (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len())
-            .then(|| NoFailover { cause: obstacles.join(", "), remedy: DRIVER_REMEDY })
+            .then(|| NoFailover { cause: Message::join(obstacles, ", "), remedy: msg!(install_driver_on_nodes) })
     }
 }

@@ -16,15 +16,16 @@
 //! device that compares epochs rejects that write. If only the lease protects the device, the system cannot know whether such a write is
 //! still to come, so an operator decides. After a planned move the previous owner has closed its connections, and this risk does not exist.
 
-use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::commands::admission::invalid_value_error;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Hold, HoldReason, Setpoint, TakeoverCause};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::message::Wording;
 use labkeeper_model::site::{DeviceSpec, FencingLevel, TagSpec, Takeover};
-use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Value};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, Message, TagPath, Value, joined, msg};
 use std::sync::Arc;
 
 impl Machine {
@@ -39,8 +40,10 @@ impl Machine {
         }
         let epoch = self.stored_ownership(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
-        let detail = format!("held under epoch {epoch} until an operator confirms: {}", names.join(" "));
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "hold", target: segment, detail, reason: cause.describe() });
+        let detail = msg!(tags_held, epoch, names.join(" "));
+        // A reason is always a plain text, so it gets a wording that never changes.
+        let reason = cause.describe().worded(if self.feature_level < FeatureLevel::Four { Wording::Level3 } else { Wording::Pinned });
+        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "hold", target: segment, detail, reason: &reason });
         for (tag, reason) in held {
             let since = self.holds.get(&tag).map_or(self.time, |earlier| earlier.since);
             self.holds.insert(tag.clone(), Hold { reason, epoch, since, actual: None });
@@ -81,7 +84,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
+        let (_, spec) = self.site.tag(tag).ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         // A later takeover may write the adopted value, so it must be valid as a setpoint.
         let adopt = adopt
             .filter(is_storable)
@@ -89,29 +92,25 @@ impl Machine {
         let adopt = adopt.transpose().map_err(|(code, message)| Rejection::new(code, message))?;
         // Releasing a tag that is not held succeeds, so that a retry is harmless.
         let Some(hold) = self.holds.remove(tag) else { return Ok(Reply::Done) };
-        let actual = hold.actual.as_ref().map_or_else(|| "not read".to_owned(), |actual| format!("reading {}", crate::text::value(actual)));
-        let mut detail = format!("released ({actual}); it was {}", hold.reason.describe());
-        detail.extend(adopt.and_then(|value| self.adopt_reading(tag, value, (actor, reason), effects)));
+        let actual = hold.actual.as_ref().map_or_else(|| msg!(not_read), |actual| msg!(reading, crate::text::value(actual)));
+        let released = msg!(hold_released, actual, hold.reason.describe());
+        let adopted = adopt.and_then(|value| self.adopt_reading(tag, value, (actor, reason), effects));
+        let detail = joined!(released, adopted.unwrap_or_default());
         self.write_audit(AuditEvent { actor, action: "hold", target: tag.as_str(), detail, reason });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
 
     /// Replaces a tag's existing setpoint with a reading. No command is created, so nothing is written. Returns a text for the audit log.
-    fn adopt_reading(&mut self, tag: &TagPath, value: Value, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) -> Option<String> {
+    fn adopt_reading(&mut self, tag: &TagPath, value: Value, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) -> Option<Message> {
         if let Some(id) = self.outstanding_setpoint_command(tag) {
-            self.end_command(
-                &id,
-                CommandState::Superseded,
-                (ErrorCode::Superseded, "what the device reads was adopted".to_owned()),
-                effects,
-            );
+            self.end_command(&id, CommandState::Superseded, (ErrorCode::Superseded, msg!(reading_adopted)), effects);
         }
         self.end_drift(tag, effects);
         self.operate.ramps.remove(tag);
         let time = self.new_setpoint_time();
         let setpoint = Arc::make_mut(self.setpoints.get_mut(tag)?);
-        let detail = format!("; adopted: {} -> {}", crate::text::value(&setpoint.value), crate::text::value(&value));
+        let detail = msg!(adopted, crate::text::value(&setpoint.value), crate::text::value(&value));
         let revision = setpoint.revision.next();
         let state = CommandState::Verified;
         let command_id = setpoint.command_id;

@@ -43,7 +43,7 @@ use crate::log_command::NodeInfo;
 use crate::ownership::placement::{NodeView, PlacementDecision, PlacementInput, decide};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Ownership, TakeoverCause, Vacancy};
-use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, SessionId, Timestamp};
+use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, SessionId, Timestamp, msg};
 use std::collections::BTreeMap;
 
 /// The start of 2020, UTC.
@@ -221,10 +221,7 @@ impl Machine {
         }
         let segment = crate::text::truncate(segment.to_owned(), 100);
         let owner = self.owner_name(ownership.owner);
-        Err(Rejection::new(
-            ErrorCode::StaleEpoch,
-            format!("{segment} is owned by {owner} under epoch {}, not by node {node} under {epoch}", ownership.epoch),
-        ))
+        Err(Rejection::new(ErrorCode::StaleEpoch, msg!(stale_epoch, segment, owner, ownership.epoch, node, epoch)))
     }
 
     /// Decides which node should own a configured segment.
@@ -267,8 +264,8 @@ impl Machine {
     }
 
     fn audit_grant(&mut self, segment: &str, before: Ownership, after: Ownership, vacancy: Option<Vacancy>) {
-        let cause = vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause);
-        let detail = format!("{} -> {} (epoch {}): {cause}", self.owner_name(before.owner), self.owner_name(after.owner), after.epoch);
+        let cause = vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause).describe();
+        let detail = msg!(owner_changed, self.owner_name(before.owner), self.owner_name(after.owner), after.epoch, cause);
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "ownership", target: segment, detail, reason: "" });
     }
 
@@ -276,8 +273,8 @@ impl Machine {
         self.site.segments.contains_key(segment)
     }
 
-    pub(crate) fn owner_name(&self, owner: Option<NodeId>) -> String {
-        owner.map_or_else(|| "nobody".to_owned(), |id| self.node_name(id))
+    pub(crate) fn owner_name(&self, owner: Option<NodeId>) -> Message {
+        owner.map_or_else(|| msg!(no_owner), |id| self.node_name(id).into())
     }
 }
 

@@ -28,7 +28,8 @@
 //! This module does not deal with epochs, session ids or the handover itself.
 
 use crate::state::{ReachReport, TakeoverCause};
-use labkeeper_model::{NodeId, Timestamp};
+use labkeeper_model::message::Argument;
+use labkeeper_model::{Message, NodeId, Timestamp, msg};
 use std::cmp::Reverse;
 use std::fmt;
 use std::time::Duration;
@@ -234,19 +235,25 @@ pub enum PlacementReason {
 
 impl fmt::Display for PlacementReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_message().as_str())
+    }
+}
+
+impl Argument for PlacementReason {
+    fn to_message(&self) -> Message {
         match self {
-            Self::NotAlive => f.write_str("has no session"),
-            Self::DoesNotReach => f.write_str("does not reach the segment's network"),
-            Self::LacksDriver => f.write_str("lacks the code of a driver"),
-            Self::Draining => f.write_str("is being drained"),
-            Self::PoorReach { reached, total } => write!(f, "reaches {reached} of {total} devices"),
-            Self::Stalled => f.write_str("is stalled"),
-            Self::Owner => f.write_str("owns it"),
-            Self::Home => f.write_str("is its home"),
-            Self::FailbackPending { .. } => f.write_str("is its home, but has not been back for long enough"),
-            Self::FailbackOff => f.write_str("is its home, but segments do not return by themselves"),
-            Self::ReachesMore { reached, total, .. } => write!(f, "reaches {reached} of {total} devices, clearly more than the owner"),
-            Self::Available { segments } => write!(f, "has {segments} other segments"),
+            Self::NotAlive => msg!(node_has_no_session),
+            Self::DoesNotReach => msg!(node_out_of_reach),
+            Self::LacksDriver => msg!(node_lacks_driver_code),
+            Self::Draining => msg!(node_draining),
+            Self::PoorReach { reached, total } => msg!(node_reaches, reached, total),
+            Self::Stalled => msg!(node_stalled),
+            Self::Owner => msg!(node_is_owner),
+            Self::Home => msg!(node_is_home),
+            Self::FailbackPending { .. } => msg!(node_awaits_failback),
+            Self::FailbackOff => msg!(node_is_home_without_failback),
+            Self::ReachesMore { reached, total, .. } => msg!(node_reaches_more, reached, total),
+            Self::Available { segments } => msg!(node_available, segments),
         }
     }
 }

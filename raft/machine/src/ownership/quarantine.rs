@@ -8,7 +8,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Quarantine;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
-use labkeeper_model::{Epoch, ErrorCode, Name, NodeId};
+use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, msg};
 
 impl Machine {
     pub(crate) fn set_quarantine(
@@ -20,7 +20,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let segment = self.site.devices.get(&device).map(|spec| spec.segment.clone());
-        let segment = segment.ok_or_else(|| Rejection::new(ErrorCode::BadRequest, format!("the site has no device {device}")))?;
+        let segment = segment.ok_or_else(|| Rejection::new(ErrorCode::BadRequest, msg!(unknown_device, device)))?;
         self.require_owner(node, segment.as_str(), epoch)?;
         let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
         let current_reason = self.quarantined.get(&device).map(|quarantine| &quarantine.reason);
@@ -29,11 +29,11 @@ impl Machine {
         }
         match reason {
             Some(reason) => {
-                self.audit_quarantine(&device, format!("quarantined: {reason}"));
+                self.audit_quarantine(&device, msg!(quarantined, reason));
                 self.quarantined.insert(device.clone(), Quarantine { node, epoch, since: self.time, reason, segment });
             }
             None => {
-                self.audit_quarantine(&device, "released".to_owned());
+                self.audit_quarantine(&device, msg!(quarantine_released));
                 self.quarantined.remove(&device);
             }
         }
@@ -46,7 +46,7 @@ impl Machine {
         let in_segment = self.quarantined.iter().filter(|(_, quarantine)| quarantine.segment.as_str() == segment);
         for device in in_segment.map(|(device, _)| device.clone()).collect::<Vec<_>>() {
             self.quarantined.remove(&device);
-            self.audit_quarantine(&device, format!("released: {segment} was granted anew"));
+            self.audit_quarantine(&device, msg!(quarantine_ended_by_takeover, segment));
             effects.push(Effect::DeviceChanged { device });
         }
     }
@@ -63,7 +63,7 @@ impl Machine {
         ))
     }
 
-    fn audit_quarantine(&mut self, device: &Name, detail: String) {
+    fn audit_quarantine(&mut self, device: &Name, detail: Message) {
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "quarantine", target: device.as_str(), detail, reason: "" });
     }
 }

@@ -18,7 +18,7 @@ use super::takeover::TAKEOVERS_MAX;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Cooldown, ReachReport, Session, TakeoverCause, TakeoverRecord};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp};
+use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp, msg};
 use std::time::Duration;
 
 /// Cooldown after the first move. It is about four times as long as a move takes, so a segment is controlled for most of the time.
@@ -49,7 +49,7 @@ impl Machine {
         }
         if !self.has_segment(update.segment) || !self.nodes.contains_key(&update.node) {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("the site has no segment {segment}, or no node {}", update.node)));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(unknown_segment_or_node, segment, update.node)));
         }
         self.store_reach_report(update.segment, update.node, update.reached.min(update.total), update.total, effects);
         self.undo_failed_drain(update.segment, effects);

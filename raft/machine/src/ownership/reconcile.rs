@@ -15,7 +15,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{VALUE_LEN_MAX, value};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, Epoch, NodeId, TagPath, Value};
+use labkeeper_model::{CommandState, Epoch, Message, NodeId, TagPath, Value, msg};
 use std::collections::BTreeMap;
 
 impl Machine {
@@ -98,13 +98,19 @@ impl Machine {
             return;
         }
         let matching = outcomes.values().filter(|outcome| **outcome == ReconcileOutcome::Matches).count();
-        let mut detail = format!("{matching} of {} as set", outcomes.len());
+        let mut lines = vec![msg!(reconciled, matching, outcomes.len())];
         for (tag, outcome) in outcomes.iter().filter(|(_, outcome)| **outcome != ReconcileOutcome::Matches) {
             let desired = self.setpoints.get(tag).map_or_else(String::new, |setpoint| value(&setpoint.value));
-            let actual = outcome.actual().map_or_else(|| "no reading".to_owned(), value);
-            detail.push_str(&format!("\n{tag}: {}, {actual} for {desired}", outcome.as_str()));
+            let actual = outcome.actual().map_or_else(|| msg!(no_reading), |actual| value(actual).into());
+            lines.push(msg!(reconciled_tag, tag, outcome.as_str(), actual, desired));
         }
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "reconcile", target: segment, detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "reconcile",
+            target: segment,
+            detail: Message::concat(lines),
+            reason: "",
+        });
     }
 }
 

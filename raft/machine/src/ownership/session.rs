@@ -31,7 +31,7 @@ use crate::ownership::{OwnerExit, reaches};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Session, TakeoverCause};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{ErrorCode, LeaseTerms, NodeId, SessionId};
+use labkeeper_model::{ErrorCode, LeaseTerms, Message, NodeId, SessionId, msg};
 use std::time::Duration;
 
 impl Machine {
@@ -44,11 +44,11 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         let name = self.nodes.get(&node).ok_or_else(|| unknown_node(node))?.name.to_string();
         if let Some(newer) = self.sessions.get(&node).filter(|current| current.id > after) {
-            let message = format!("{name} has opened session {} since {after}, the newest that this opening knew of", newer.id);
+            let message = msg!(newer_session_exists, name, newer.id, after);
             return Err(Rejection::new(ErrorCode::Fenced, message));
         }
         if !terms.is_valid() {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("the lease terms of {name} cannot be kept: {terms:?}")));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_lease_terms, name, format!("{terms:?}"))));
         }
         if self.is_sessionless() {
             self.end_sessionless_mode(effects);
@@ -66,7 +66,7 @@ impl Machine {
             self.applied,
             || format!("{id} after {earlier:?}"),
         );
-        self.audit_session(&name, format!("opened session {id}"));
+        self.audit_session(&name, msg!(session_opened, id));
         effects.push(Effect::SessionChanged { node });
         if let Some(earlier) = earlier {
             self.end_device_moves(earlier.id, u64::MAX, effects);
@@ -104,12 +104,12 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         let Session { seq: newest, .. } = self.live_session(node, session)?;
         if !self.nodes.contains_key(&node) {
-            return Err(fenced(node, session, "the node was removed from the site"));
+            return Err(fenced(node, session, msg!(node_was_removed)));
         }
         if seq <= newest {
             // This rejection does not mean that the session is invalid. The node learns the session's state from the response to the later
             // renewal.
-            return Err(Rejection::new(ErrorCode::AlreadyDecided, format!("renewal {seq} of session {session} comes after {newest}")));
+            return Err(Rejection::new(ErrorCode::AlreadyDecided, msg!(renewal_outdated, seq, session, newest)));
         }
         if let Some(current) = self.sessions.get_mut(&node) {
             if self.feature_level >= FeatureLevel::Four {
@@ -122,11 +122,10 @@ impl Machine {
     }
 
     pub(crate) fn expire_session(&mut self, node: NodeId, session: SessionId, seq: u64, effects: &mut Vec<Effect>) -> Reply {
-        let Some(name) = self.live_session(node, session).ok().filter(|current| current.seq == seq).map(|_| self.owner_name(Some(node)))
-        else {
+        let Some(name) = self.live_session(node, session).ok().filter(|current| current.seq == seq).map(|_| self.node_name(node)) else {
             return Reply::Expired { ended: false };
         };
-        self.audit_session(&name, format!("session {session} ran out after renewal {seq}"));
+        self.audit_session(&name, msg!(session_expired, session, seq));
         self.close_session(node, TakeoverCause::SessionExpired, effects);
         self.raise_node_lost(node, effects);
         Reply::Expired { ended: true }
@@ -134,8 +133,8 @@ impl Machine {
 
     pub(crate) fn end_session(&mut self, node: NodeId, session: SessionId, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         self.live_session(node, session)?;
-        let name = self.owner_name(Some(node));
-        self.audit_session(&name, format!("ended session {session}"));
+        let name = self.node_name(node);
+        self.audit_session(&name, msg!(session_ended, session));
         self.close_session(node, TakeoverCause::SessionEnded, effects);
         Ok(Reply::Done)
     }
@@ -161,16 +160,16 @@ impl Machine {
     pub(crate) fn live_session(&self, node: NodeId, session: SessionId) -> Result<Session, Rejection> {
         let current = self.sessions.get(&node).filter(|current| current.alive && current.id == session);
         current.copied().ok_or_else(|| match self.sessions.get(&node).filter(|current| current.alive) {
-            Some(other) => fenced(node, session, &format!("session {} has taken its place", other.id)),
-            None => fenced(node, session, "the node has none"),
+            Some(other) => fenced(node, session, msg!(session_replaced, other.id)),
+            None => fenced(node, session, msg!(no_live_session)),
         })
     }
 
-    fn audit_session(&mut self, node: &str, detail: String) {
+    fn audit_session(&mut self, node: &str, detail: Message) {
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "session", target: node, detail, reason: "" });
     }
 }
 
-fn fenced(node: NodeId, session: SessionId, reason: &str) -> Rejection {
-    Rejection::new(ErrorCode::Fenced, format!("session {session} of node {node} is not alive: {reason}"))
+fn fenced(node: NodeId, session: SessionId, reason: Message) -> Rejection {
+    Rejection::new(ErrorCode::Fenced, msg!(session_not_alive, session, node, reason))
 }

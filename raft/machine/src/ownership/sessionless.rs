@@ -18,7 +18,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::ownership::reaches;
 use crate::reply::Effect;
 use crate::state::Ownership;
-use labkeeper_model::{Name, NodeId, SessionId};
+use labkeeper_model::{Name, NodeId, SessionId, msg};
 use std::collections::BTreeMap;
 
 impl Machine {
@@ -82,7 +82,7 @@ impl Machine {
         // The times stay zero: snapshots of format 1 have none, so a replica that starts from one could not know them. The epoch saturates
         // after 2^64 changes of one segment: half a million years at one per microsecond.
         let after = Ownership { owner, epoch: before.epoch.next(), ..Ownership::default() };
-        let detail = format!("{} -> {} (epoch {})", self.owner_name(before.owner), self.owner_name(owner), after.epoch);
+        let detail = msg!(owner_assigned, self.owner_name(before.owner), self.owner_name(owner), after.epoch);
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "ownership", target: &segment, detail, reason: "" });
         self.ownerships.insert(segment.clone(), after);
         effects.push(Effect::OwnershipChanged { segment });

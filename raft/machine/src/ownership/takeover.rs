@@ -10,7 +10,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{Epoch, NodeId, Timestamp};
+use labkeeper_model::{Epoch, NodeId, Timestamp, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,19 +109,20 @@ impl Machine {
     fn audit_takeover(&mut self, takeover: &TakeoverRecord) {
         let (Some(report), Some(gap)) = (takeover.report, takeover.gap()) else { return };
         let elapsed_ms = |time: Timestamp| time.saturating_since(takeover.began()).as_millis();
-        let from = takeover.from.map_or_else(|| "nobody".to_owned(), |from| self.owner_name(Some(from)));
-        let detail = format!(
-            "{from} -> {} (epoch {}): {}; in control again after {} ms: assigned +{}, connected +{}, read +{}, enabled +{}; {} of {} devices",
-            self.owner_name(Some(takeover.to)),
+        let from = self.owner_name(takeover.from);
+        let detail = msg!(
+            takeover_completed,
+            from,
+            self.node_name(takeover.to),
             takeover.epoch,
-            takeover.cause,
+            takeover.cause.describe(),
             gap.as_millis(),
             elapsed_ms(takeover.assigned),
             elapsed_ms(report.connected),
             elapsed_ms(report.read),
             elapsed_ms(report.enabled),
             report.devices_reached,
-            report.devices,
+            report.devices
         );
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "takeover", target: &takeover.segment, detail, reason: "" });
     }

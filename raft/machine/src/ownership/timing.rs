@@ -44,8 +44,8 @@ impl Machine {
                 write_timing_problem(device, &node.name, terms).or_else(|| early_safe_value_problem(site, device, &node.name, terms))
             })?;
             let path = vec!["devices".to_owned(), name.to_string(), "effect".to_owned()];
-            let remedy = "put a gate before the device, or set a longer `lease` in node.toml".to_owned();
-            Some(Problem { severity: Severity::Warning, path, message, remedy })
+            let remedy = "put a gate in front of the device, or set a longer `lease` in node.toml".into();
+            Some(Problem { severity: Severity::Warning, path, message: message.into(), remedy })
         };
         site.devices.iter().filter_map(warning).collect()
     }

@@ -10,8 +10,9 @@ use crate::outage::Work;
 use crate::reply::{Effect, Rejection};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{Machine, Operation, RequestOrigin, SetpointRequest};
+use labkeeper_model::message::Argument;
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode};
+use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, joined, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ impl Machine {
     /// Fails all running restores after a disaster recovery. The previous cluster may have written further rows.
     pub(crate) fn fail_restores_after_recovery(&mut self, effects: &mut Vec<Effect>) {
         for index in 0..self.restores.len() {
-            let error = (ErrorCode::Cancelled, "the site was recovered from a backup or from the log of one node".to_owned());
+            let error = (ErrorCode::Cancelled, msg!(restore_ended_by_recovery));
             self.fail_restore(index, error, effects);
         }
     }
@@ -74,8 +75,8 @@ impl Machine {
         while let Some(restore) = self.restores.get(index).filter(|restore| restore.state == RestoreState::Running).cloned() {
             let (rows, results) = (&restore.request.rows, &restore.results);
             if let Some((row, result)) = rows.iter().zip(results).find(|(_, result)| result.is_failure()) {
-                let (code, cause) = result.error.clone().unwrap_or_else(|| (ErrorCode::OutcomeUnknown, result.state.to_string()));
-                let message = if cause.contains(row.tag.as_str()) { cause } else { format!("{}: {cause}", row.tag) };
+                let (code, cause) = result.error.clone().unwrap_or_else(|| (ErrorCode::OutcomeUnknown, result.state.to_message()));
+                let message = if cause.as_stored().contains(row.tag.as_str()) { cause } else { joined!(row.tag, ": ", cause) };
                 self.fail_restore(index, (code, message), effects);
                 return;
             }
@@ -94,7 +95,7 @@ impl Machine {
             let result = self.submit_next_row(&restore, effects).unwrap_or_else(|rejection| RowResult {
                 state: CommandState::Rejected,
                 is_ended: true,
-                error: Some((rejection.code, truncate(rejection.message, MESSAGE_LEN_MAX))),
+                error: Some((rejection.code, self.stored(rejection.message, MESSAGE_LEN_MAX))),
             });
             // Without this reference, the record is changed in place.
             drop(restore);
@@ -105,13 +106,13 @@ impl Machine {
     /// Authorizes the next row for the user who started the restore, and submits it as a setpoint command.
     fn submit_next_row(&mut self, restore: &Restore, effects: &mut Vec<Effect>) -> Result<RowResult, Rejection> {
         let number = restore.results.len();
-        let row = restore.request.rows.get(number).ok_or_else(|| Rejection::new(ErrorCode::Internal, "the restore has no further row"))?;
+        let row = restore.request.rows.get(number).ok_or_else(|| Rejection::new(ErrorCode::Internal, msg!(restore_has_no_row)))?;
         if let Some((code, message)) = self.unit_refusal(row) {
             return Err(Rejection::new(code, message));
         }
         let id = restore.request.command_id(number);
         if self.commands.get(&id).is_some() {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, format!("another command has the id {id}")));
+            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(row_id_in_use, id)));
         }
         let request = SetpointRequest {
             id,
@@ -133,7 +134,7 @@ impl Machine {
 
     fn authorize_row(&self, restore: &Restore, request: &SetpointRequest) -> Result<Option<AuditIdentity>, Rejection> {
         let Some(caller) = &restore.caller else {
-            let rejection = || Rejection::new(ErrorCode::ProofNeeded, "authentication was turned on after the restore had started");
+            let rejection = || Rejection::new(ErrorCode::ProofNeeded, msg!(authentication_turned_on));
             return if self.requires_auth() { Err(rejection()) } else { Ok(None) };
         };
         let identity = self.identify_starter(&caller.authentication)?;
@@ -156,9 +157,9 @@ impl Machine {
     }
 
     /// Ends a running restore as failed, and raises `system/restore-failed/PRESET`. The alarm clears when it is acknowledged.
-    fn fail_restore(&mut self, index: usize, (code, message): (ErrorCode, String), effects: &mut Vec<Effect>) {
+    fn fail_restore(&mut self, index: usize, (code, message): (ErrorCode, Message), effects: &mut Vec<Effect>) {
         let Some(restore) = self.restores.get(index).filter(|restore| restore.state == RestoreState::Running) else { return };
-        let text = format!("The restore of {} by {} has stopped: {message}", restore.request.preset, restore.actor);
+        let text = msg!(restore_failed, restore.request.preset, restore.actor, message);
         let prefix = format!("system/{RESTORE_FAILED}/");
         let alarm = AlarmId::parse(&format!("{prefix}{}", restore.request.preset));
         self.end_restore(index, RestoreState::Failed, Some((code, message)), (SYSTEM_ACTOR, ""));
@@ -166,7 +167,7 @@ impl Machine {
         if let Some(alarm) = alarm.filter(|alarm| stored.len() < FAILURE_ALARMS_MAX || stored.contains(alarm)) {
             // Each failure is a new occurrence with its own text.
             self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-            self.set_internal_alarm(&alarm, true, Priority::Medium, &text, effects);
+            self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
         }
     }
 }

@@ -7,20 +7,20 @@ use crate::ownership::reconcile::is_storable;
 use crate::reply::Rejection;
 use crate::text;
 use labkeeper_expression::Unit;
-use labkeeper_model::{ErrorCode, Revision, TagPath};
+use labkeeper_model::{ErrorCode, Message, Revision, TagPath, msg};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Machine {
     /// Returns all refusals of each row, except those for permissions. A setpoint command would name only the first.
     #[must_use]
-    pub fn restore_refusals(&self, rows: &[RestoreRow], actor: &str) -> Vec<Vec<(ErrorCode, String)>> {
+    pub fn restore_refusals(&self, rows: &[RestoreRow], actor: &str) -> Vec<Vec<(ErrorCode, Message)>> {
         let running = self.restores.iter().filter(|restore| restore.state == RestoreState::Running);
         let in_use: BTreeMap<&TagPath, _> =
             running.flat_map(|restore| restore.request.rows.iter().map(move |row| (&row.tag, restore))).collect();
         let refusals_of = |row: &RestoreRow| {
             let mut refusals = self.row_refusals(row, actor);
             if let Some(restore) = in_use.get(&row.tag) {
-                let message = format!("{} is in the running restore of {} by {}", row.tag, restore.request.preset, restore.actor);
+                let message = msg!(tag_in_running_restore, row.tag, restore.request.preset, restore.actor);
                 refusals.push((ErrorCode::RestoreRunning, message));
             }
             refusals
@@ -30,9 +30,9 @@ impl Machine {
 
     fn row_refusals(&self, row: &RestoreRow, actor: &str) -> Vec<AdmissionError> {
         let tag = &row.tag;
-        let Some((_, spec)) = self.site.tag(tag) else { return vec![(ErrorCode::UnknownTag, format!("the site has no tag {tag}"))] };
+        let Some((_, spec)) = self.site.tag(tag) else { return vec![(ErrorCode::UnknownTag, msg!(unknown_tag, tag))] };
         if spec.action.is_some() {
-            return vec![(ErrorCode::TagIsAction, format!("{tag} is an action, which a preset cannot run"))];
+            return vec![(ErrorCode::TagIsAction, msg!(preset_row_is_action, tag))];
         }
         if let Some(refusal) = self.unit_refusal(row).filter(|_| !row.unit.is_empty()) {
             return vec![refusal];
@@ -45,8 +45,8 @@ impl Machine {
             self.describe_hold(tag).map(|message| (ErrorCode::Held, message)),
             self.check_control_lock(tag, &value, actor).err(),
             self.check_interlocks(tag, &value).err(),
-            needs_selection.then(|| (ErrorCode::SelectionNeeded, format!("{tag} needs select-before-operate, which a preset cannot do"))),
-            (revision != row.revision).then(|| (ErrorCode::RevisionConflict, format!("{tag} was set while the restore was starting"))),
+            needs_selection.then(|| (ErrorCode::SelectionNeeded, msg!(preset_row_needs_selection, tag))),
+            (revision != row.revision).then(|| (ErrorCode::RevisionConflict, msg!(set_during_restore_start, tag))),
         ];
         let mut refusals = Vec::new();
         for refusal in checks.into_iter().flatten() {
@@ -65,43 +65,38 @@ impl Machine {
             return None;
         }
         let [current, saved] = [&spec.unit, &row.unit].map(|unit| text::quoted(&text::truncate(unit.clone(), 40)));
-        Some((ErrorCode::WrongUnit, format!("{} has the unit {current}, and the saved value has the unit {saved}", row.tag)))
+        Some((ErrorCode::WrongUnit, msg!(preset_unit_differs, row.tag, current, saved)))
     }
 
     /// Checks a whole request before its first row is submitted.
     pub(super) fn check_restore(&self, request: &RestoreRequest, actor: &str) -> Result<(), Rejection> {
         let rows = &request.rows;
         if !(1..=RESTORE_ROWS_MAX).contains(&rows.len()) {
-            let message = format!("a restore has 1 to {RESTORE_ROWS_MAX} rows, and this one has {}", rows.len());
+            let message = msg!(wrong_number_of_rows, RESTORE_ROWS_MAX, rows.len());
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
         // The commands of a restore are usually retained for longer than the restore itself.
         let is_used = |row: usize| self.commands.get(&request.command_id(row)).is_some();
         if self.find_restore(&request.id).is_some() || (0..rows.len()).any(is_used) {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, format!("the id {} belongs to an earlier restore", request.id)));
+            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(restore_id_reused, request.id)));
         }
         if request.deadline <= self.time {
-            return Err(Rejection::new(ErrorCode::Expired, "the deadline had passed when the restore was committed"));
+            return Err(Rejection::new(ErrorCode::Expired, msg!(restore_expired)));
         }
         if self.restores.iter().filter(|restore| restore.is_active()).count() >= ACTIVE_RESTORES_MAX {
-            return Err(Rejection::new(
-                ErrorCode::RestoreRunning,
-                format!("{ACTIVE_RESTORES_MAX} restores are running, which is the limit"),
-            ));
+            return Err(Rejection::new(ErrorCode::RestoreRunning, msg!(too_many_restores, ACTIVE_RESTORES_MAX)));
         }
         let mut tags = BTreeSet::new();
         for row in rows {
             if !tags.insert(&row.tag) {
-                return Err(Rejection::new(ErrorCode::BadRequest, format!("{} has more than one row", row.tag)));
+                return Err(Rejection::new(ErrorCode::BadRequest, msg!(duplicate_row, row.tag)));
             }
             if row.before.as_ref().is_some_and(|before| !is_storable(before)) {
-                return Err(Rejection::new(ErrorCode::BadRequest, format!("the current value of {} cannot be stored", row.tag)));
+                return Err(Rejection::new(ErrorCode::BadRequest, msg!(value_not_storable, row.tag)));
             }
         }
         let refused: Vec<AdmissionError> =
             self.restore_refusals(rows, actor).into_iter().filter_map(|all| all.into_iter().next()).collect();
-        refused.first().map_or(Ok(()), |(code, message)| {
-            Err(Rejection::new(*code, format!("{} row(s) refused and nothing written; the first: {message}", refused.len())))
-        })
+        refused.first().map_or(Ok(()), |(code, message)| Err(Rejection::new(*code, msg!(rows_refused, refused.len(), message))))
     }
 }

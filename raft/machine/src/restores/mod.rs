@@ -16,9 +16,9 @@ use crate::access::{AuthenticatedCaller, Authentication};
 use crate::audit::{AuditEvent, AuditIdentity};
 use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
+use crate::text::{self, ACTOR_LEN_MAX, DETAIL_LEN_MAX, REASON_LEN_MAX};
 use crate::{FeatureLevel, Machine, RampOp, RequestOrigin};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Timestamp, Value, joined, msg};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ impl RestoreState {
 pub struct RowResult {
     pub state: CommandState,
     pub is_ended: bool,
-    pub error: Option<(ErrorCode, String)>,
+    pub error: Option<(ErrorCode, Message)>,
 }
 
 impl RowResult {
@@ -129,7 +129,7 @@ pub struct Restore {
     pub ended: Option<Timestamp>,
     pub state: RestoreState,
     /// Why the restore failed or was cancelled.
-    pub error: Option<(ErrorCode, String)>,
+    pub error: Option<(ErrorCode, Message)>,
     /// One result for each row that has been submitted.
     pub results: Vec<RowResult>,
 }
@@ -182,8 +182,8 @@ impl Machine {
             self.restores.remove(oldest);
         }
         let RequestOrigin { actor, reason, .. } = origin;
-        let undo = request.undoes.map_or_else(String::new, |undone| format!(", to undo restore {undone}"));
-        let detail = format!("restore {} started with {} row(s){undo}", request.id, request.rows.len());
+        let undo = request.undoes.map_or_else(Message::default, |undone| msg!(to_undo_restore, undone));
+        let detail = msg!(restore_started, request.id, request.rows.len(), undo);
         self.write_audit(AuditEvent { actor: &actor, action: "preset", target: &request.audit_target(), detail, reason: &reason });
         self.restores.push(Arc::new(Restore {
             request: Arc::new(request),
@@ -204,10 +204,10 @@ impl Machine {
     pub(crate) fn cancel_restore(&mut self, id: &CommandId, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         self.check_restore_origin(origin)?;
         let Some(index) = self.restores.iter().position(|restore| restore.request.id == *id) else {
-            return Err(Rejection::new(ErrorCode::UnknownRestore, format!("no restore {id} is known")));
+            return Err(Rejection::new(ErrorCode::UnknownRestore, msg!(unknown_restore, id)));
         };
         let RequestOrigin { actor, reason, .. } = origin;
-        let error = (ErrorCode::Cancelled, format!("cancelled by {actor}"));
+        let error = (ErrorCode::Cancelled, msg!(cancelled_by, actor));
         self.end_restore(index, RestoreState::Cancelled, Some(error), (actor.as_str(), reason.as_str()));
         let request = Arc::clone(&self.restores[index].request);
         for (number, row) in request.rows.iter().enumerate() {
@@ -221,21 +221,22 @@ impl Machine {
 
     fn check_restore_origin(&self, origin: &RequestOrigin) -> Result<(), Rejection> {
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "restoring a preset needs feature level 3"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(restores_need_level_3)));
         }
         text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", &origin.reason, REASON_LEN_MAX)
     }
 
     /// Ends a restore and writes the audit entry. It does nothing if the restore has already ended.
-    fn end_restore(&mut self, index: usize, state: RestoreState, error: Option<(ErrorCode, String)>, (actor, reason): (&str, &str)) {
+    fn end_restore(&mut self, index: usize, state: RestoreState, error: Option<(ErrorCode, Message)>, (actor, reason): (&str, &str)) {
         let now = self.time;
+        let error = error.map(|(code, message)| (code, self.stored(message, DETAIL_LEN_MAX)));
         let Some(stored) = self.restores.get_mut(index).filter(|restore| restore.state == RestoreState::Running) else { return };
         let restore = Arc::make_mut(stored);
         let request = Arc::clone(&restore.request);
-        let cause = error.as_ref().map_or_else(String::new, |(_, message)| format!(": {message}"));
+        let cause = error.as_ref().map_or_else(Message::default, |(_, message)| joined!(": ", message));
         let (started, total) = (restore.results.len(), request.rows.len());
-        let detail = format!("restore {} {}, {started} of {total} row(s) started{cause}", request.id, state.as_str());
+        let detail = msg!(restore_ended, request.id, state.as_str(), started, total, cause);
         restore.state = state;
         restore.ended = Some(now);
         restore.error = error;

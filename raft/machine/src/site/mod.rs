@@ -14,7 +14,7 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
 use labkeeper_expression::{FunctionSet, Rules, check_site_with};
 use labkeeper_model::site::{DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
-use labkeeper_model::{CommandState, ErrorCode, Name, TagPath};
+use labkeeper_model::{CommandState, ErrorCode, Message, Name, TagPath, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if let Some(expected) = expected_version.filter(|expected| *expected != self.site_version) {
-            let message = format!("version {} of the site is in force, not {expected}", self.site_version);
+            let message = msg!(site_version_conflict, self.site_version, expected);
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
         check_site(&site, self.feature_level())?;
@@ -86,7 +86,7 @@ impl Machine {
         let removed: Vec<TagPath> = self.setpoints.keys().filter(|tag| self.site.tag(tag).is_none()).cloned().collect();
         for tag in removed {
             if let Some(id) = self.outstanding_setpoint_command(&tag) {
-                let error = (ErrorCode::Cancelled, format!("{tag}: the tag was removed from the site"));
+                let error = (ErrorCode::Cancelled, msg!(tag_removed, tag));
                 self.end_command(&id, CommandState::Cancelled, error, effects);
             }
             self.setpoints.remove(&tag);
@@ -150,13 +150,13 @@ impl Machine {
         }
     }
 
-    fn describe_site_change(&self, changes: &[String]) -> String {
+    fn describe_site_change(&self, changes: &[String]) -> Message {
         let shown = changes.iter().take(CHANGES_SHOWN_MAX).cloned().collect::<Vec<_>>().join("\n");
         let more = match changes.len().saturating_sub(CHANGES_SHOWN_MAX) {
-            0 => String::new(),
-            more => format!("\nand {more} more"),
+            0 => Message::default(),
+            more => msg!(and_more_changes, more),
         };
-        format!("version {}\n{shown}{more}", self.site_version)
+        msg!(site_changed, self.site_version, shown, more)
     }
 }
 
@@ -167,7 +167,7 @@ fn check_site(site: &SiteSpec, level: FeatureLevel) -> Result<(), Rejection> {
     match first {
         None => Ok(()),
         Some(first) => {
-            let message = format!("the declaration has {errors} error(s), the first: {first}");
+            let message = msg!(site_invalid, errors, first);
             Err(Rejection { code: ErrorCode::SiteInvalid, message, problems })
         }
     }
@@ -183,8 +183,8 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
         .map(|(path, _, tag)| Problem {
             severity: Severity::Error,
             path: ["devices", path.device(), "tags", path.tag(), "type"].map(str::to_owned).to_vec(),
-            message: format!("{} is not a type", tag.value_type),
-            remedy: format!("give a length from 1 to {}", ValueType::TEXT_LEN_MAX),
+            message: msg!(invalid_type, tag.value_type),
+            remedy: msg!(give_text_length, ValueType::TEXT_LEN_MAX),
         })
         .collect();
     let units = if level >= FeatureLevel::Two { UnitSharing::Shared } else { UnitSharing::Exclusive };

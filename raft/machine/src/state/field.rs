@@ -1,6 +1,6 @@
 //! The records that result from reports about the field: reconciliation outcomes, drifts, write holds, quarantines and reach.
 
-use labkeeper_model::{Epoch, Name, NodeId, Timestamp, Value};
+use labkeeper_model::{Epoch, Message, Name, NodeId, Timestamp, Value, msg};
 
 /// The result of a new owner's reconciliation of one setpoint with the value that it read from the device.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,12 +95,12 @@ pub enum HoldReason {
 impl HoldReason {
     /// Describes the reason, as a phrase that follows "it is".
     #[must_use]
-    pub const fn describe(self) -> &'static str {
+    pub fn describe(self) -> Message {
         match self {
-            Self::Restored => "restored from an older state of the site",
-            Self::Outage => "not written again after a long outage",
-            Self::Policy => "declared to be held after a takeover",
-            Self::Dangerous => "dangerous, and nothing but the lease keeps a lost owner's late write away",
+            Self::Restored => msg!(hold_restored),
+            Self::Outage => msg!(hold_outage),
+            Self::Policy => msg!(hold_policy),
+            Self::Dangerous => msg!(hold_dangerous),
         }
     }
 }

@@ -7,7 +7,7 @@ mod ownership;
 pub use field::{Drift, Hold, HoldReason, Quarantine, ReachReport, ReconcileOutcome};
 pub use ownership::{Cooldown, Ownership, Session, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
 
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, LogIndex, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, LogIndex, Message, NodeId, Revision, TagPath, Timestamp, Value};
 
 /// A tag's setpoint: the desired value. Its state is that of the command that set it.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,7 +71,7 @@ pub struct TagCommand {
     /// forward.
     pub steps: Vec<(CommandState, Timestamp)>,
     /// The cause, if the command did not succeed.
-    pub error: Option<(ErrorCode, String)>,
+    pub error: Option<(ErrorCode, Message)>,
     /// The node that executed the command.
     pub owner: Option<NodeId>,
     pub kind: CommandKind,
@@ -130,7 +130,7 @@ pub struct AuditEntry {
     /// The object that the action applied to.
     pub target: String,
     /// Describes the change.
-    pub detail: String,
+    pub detail: Message,
     /// The reason that the actor gave.
     pub reason: String,
     /// The command id, if the entry is about a tag command.

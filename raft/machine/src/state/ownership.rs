@@ -2,7 +2,7 @@
 //!
 //! All times are in site time, unless a field is documented as reported by a node.
 
-use labkeeper_model::{Epoch, LeaseTerms, LogIndex, NodeId, SessionId, Timestamp};
+use labkeeper_model::{Epoch, LeaseTerms, LogIndex, Message, NodeId, SessionId, Timestamp, msg};
 use std::fmt;
 use std::time::Duration;
 
@@ -93,25 +93,37 @@ pub enum TakeoverCause {
 }
 
 impl TakeoverCause {
-    /// Every cause with its description.
-    pub const TABLE: &'static [(Self, &'static str)] = &[
-        (Self::FirstOwner, "nobody owned it before"),
-        (Self::SessionExpired, "the owner's session ran out"),
-        (Self::SessionEnded, "the owner stopped as planned"),
-        (Self::Restarted, "the owner started again"),
-        (Self::Drained, "the owner is being drained"),
-        (Self::HomeReturn, "the home node is back"),
-        (Self::PoorReach, "another node reaches more of its devices"),
-        (Self::SiteChanged, "the declarations changed"),
-        (Self::NodeRemoved, "the owner was removed from the site"),
-        (Self::Released, "the owner let go of it"),
-        (Self::Stalled, "the owner is stalled"),
+    /// Every cause.
+    pub const ALL: [Self; 11] = [
+        Self::FirstOwner,
+        Self::SessionExpired,
+        Self::SessionEnded,
+        Self::Restarted,
+        Self::Drained,
+        Self::HomeReturn,
+        Self::PoorReach,
+        Self::SiteChanged,
+        Self::NodeRemoved,
+        Self::Released,
+        Self::Stalled,
     ];
 
     /// Returns a short description.
     #[must_use]
-    pub fn describe(self) -> &'static str {
-        Self::TABLE.iter().find(|row| row.0 == self).map_or("", |row| row.1)
+    pub fn describe(self) -> Message {
+        match self {
+            Self::FirstOwner => msg!(cause_first_owner),
+            Self::SessionExpired => msg!(cause_session_expired),
+            Self::SessionEnded => msg!(cause_session_ended),
+            Self::Restarted => msg!(cause_restarted),
+            Self::Drained => msg!(cause_drained),
+            Self::HomeReturn => msg!(cause_home_return),
+            Self::PoorReach => msg!(cause_poor_reach),
+            Self::SiteChanged => msg!(cause_site_changed),
+            Self::NodeRemoved => msg!(cause_node_removed),
+            Self::Released => msg!(cause_released),
+            Self::Stalled => msg!(cause_stalled),
+        }
     }
 
     /// Returns whether the previous owner never confirmed that it had stopped. Its process may be frozen, and may resume later.
@@ -123,7 +135,7 @@ impl TakeoverCause {
 
 impl fmt::Display for TakeoverCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.describe())
+        f.write_str(self.describe().as_str())
     }
 }
 
@@ -227,8 +239,8 @@ mod tests {
     }
 
     #[test]
-    fn every_cause_has_a_description() {
-        assert_eq!(TakeoverCause::TABLE.len(), 11);
-        assert!(TakeoverCause::TABLE.iter().all(|(cause, text)| cause.to_string() == *text));
+    fn every_cause_has_its_own_description() {
+        let descriptions: std::collections::BTreeSet<String> = TakeoverCause::ALL.iter().map(ToString::to_string).collect();
+        assert_eq!(descriptions.len(), 11);
     }
 }

@@ -183,7 +183,7 @@ fn alarms_of_an_unowned_segment_get_bad_quality() {
     }
     let causes = |lab: &Lab| -> Vec<String> {
         let quality = |n| lab.machine.alarm(&high_alarm(n)).expect("an alarm").quality.clone();
-        (0..3).filter_map(|n| if let Quality::Bad { cause, .. } = quality(n) { Some(cause) } else { None }).collect()
+        (0..3).filter_map(|n| if let Quality::Bad { cause, .. } = quality(n) { Some(cause.to_string()) } else { None }).collect()
     };
     lab.change_leader(4_000);
     assert_eq!(causes(&lab), [""; 0], "the nodes of a starting site get a grace period");
@@ -295,7 +295,7 @@ fn resent_alarm_reports_are_applied_once() {
 fn no_quorum_rows(lab: &Lab) -> Vec<(Transition, String)> {
     let is_no_quorum = |alarm: &AlarmId| Some(alarm) == Machine::no_quorum_alarm().as_ref();
     let rows = lab.machine.alarm_journal().filter(|row| is_no_quorum(&row.alarm));
-    rows.map(|row| (row.transition, lab.machine.alarm(&row.alarm).map(|alarm| alarm.text.clone()).unwrap_or_default())).collect()
+    rows.map(|row| (row.transition, lab.machine.alarm(&row.alarm).map(|alarm| alarm.text.to_string()).unwrap_or_default())).collect()
 }
 
 #[test]

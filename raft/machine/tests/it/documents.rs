@@ -69,7 +69,8 @@ fn documents_need_feature_level_three() {
 #[test]
 fn save_over_another_revision_is_rejected_with_its_author() {
     let mut site = Site::new(FeatureLevel::Three);
-    let mut attempt = |change: DocumentChange, actor: &str| site.apply(command(change, actor)).map_err(|rejection| rejection.message);
+    let mut attempt =
+        |change: DocumentChange, actor: &str| site.apply(command(change, actor)).map_err(|rejection| rejection.message.to_string());
     assert_eq!(attempt(edit("a", "1", 0), "ann"), Ok(()));
     assert_eq!(attempt(edit("a", "2", 0), "bob"), Err("screen a already exists: ann saved revision 1".to_owned()));
     assert_eq!(attempt(edit("a", "2", 1), "bob"), Ok(()));

@@ -349,7 +349,7 @@ impl Lab {
     /// Returns the text of the ramp-stalled alarm, if it is active.
     fn stalled_alarm_text(&self) -> Option<String> {
         let alarm = self.machine.alarm(&AlarmId::parse("system/ramp-stalled/plc-1").expect("an id"))?;
-        alarm.condition.is_active().then(|| alarm.text.clone())
+        alarm.condition.is_active().then(|| alarm.text.to_string())
     }
 }
 

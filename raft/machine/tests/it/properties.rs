@@ -429,7 +429,7 @@ fn histories_cover_command_states_takeover_causes_and_refusals() {
         assert!(reached.get(&state).is_some_and(|count| *count >= 5), "{state}: {reached:?}");
     }
     assert!(refused.len() >= 27, "{refused:?}");
-    for (cause, _) in TakeoverCause::TABLE {
+    for cause in &TakeoverCause::ALL {
         assert!(causes.get(cause).is_some_and(|count| *count >= 5), "{cause}: {causes:?}");
     }
     assert!(held >= 20, "{held} tags held");

@@ -25,7 +25,7 @@ fn every_script_prints_its_expected_output() {
     assert!(mismatches.is_empty(), "{}\nIf the new output is correct, run again with UPDATE=1.", mismatches.join("\n"));
 }
 
-fn scripts() -> Vec<PathBuf> {
+pub(crate) fn scripts() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let files = std::fs::read_dir(folder).expect("the folder of scripts").map(|entry| entry.expect("an entry").path());
     let mut files: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|extension| extension == "txt")).collect();

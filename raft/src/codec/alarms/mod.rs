@@ -111,7 +111,7 @@ fn condition_report_to_wire(report: &ConditionReport) -> v1::ConditionWordRecord
             Wire::Active(v1::ActiveWord { severity: (*severity).into(), value: value.as_ref().map(Into::into) })
         }
         AlarmReport::Clear { value } => Wire::Clear(v1::ClearWord { value: value.as_ref().map(Into::into) }),
-        AlarmReport::Bad { cause } => Wire::Bad(cause.clone()),
+        AlarmReport::Bad { cause } => Wire::Bad(cause.to_string()),
         AlarmReport::Good => Wire::Good(true),
         AlarmReport::Suppressed(suppressed) => Wire::Suppressed(*suppressed),
         AlarmReport::Chattering { cycles, active, severity, value } => Wire::Chattering(v1::ChatteringWord {
@@ -130,7 +130,7 @@ fn condition_report_from_wire(record: v1::ConditionWordRecord) -> Result<Conditi
             AlarmReport::Active { severity: to_u8("words.severity", condition.severity)?, value: value_opt(condition.value)? }
         }
         Wire::Clear(condition) => AlarmReport::Clear { value: value_opt(condition.value)? },
-        Wire::Bad(cause) => AlarmReport::Bad { cause },
+        Wire::Bad(cause) => AlarmReport::Bad { cause: cause.into() },
         Wire::Good(_) => AlarmReport::Good,
         Wire::Suppressed(suppressed) => AlarmReport::Suppressed(suppressed),
         Wire::Chattering(condition) => AlarmReport::Chattering {

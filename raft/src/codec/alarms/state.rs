@@ -4,7 +4,7 @@ use super::{alarm_id, to_u8};
 use labkeeper_alarm::{Ack, Alarm, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality, Shelf, State, Transition};
 use labkeeper_machine::alarms::{Alarms, Flood, FloodArea, Floods, JournalEntry};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Timestamp};
+use labkeeper_model::{AlarmId, Message, Timestamp};
 use labkeeper_proto::convert::{ConvertError, value_opt};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         Ack::Acked { at, by } => (Some(at.0), by.as_str()),
     };
     let (bad_cause, bad_since) = match &alarm.quality {
-        Quality::Good => ("", None),
-        Quality::Bad { cause, since } => (cause.as_str(), Some(since.0)),
+        Quality::Good => (&Message::default(), None),
+        Quality::Bad { cause, since } => (cause, Some(since.0)),
     };
     v1::AlarmRecord {
         alarm: id.to_string(),
@@ -67,11 +67,13 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         occurrence: alarm.occurrence,
         raised_unix_ns: alarm.raised.0,
         max_severity: alarm.max_severity.into(),
-        bad_cause: bad_cause.to_owned(),
+        bad_cause: bad_cause.as_stored().to_owned(),
+        bad_cause_has_id: bad_cause.has_id(),
         bad_since_unix_ns: bad_since,
         priority: priority_to_wire(alarm.priority),
         value: alarm.value.as_ref().map(Into::into),
-        text: alarm.text.clone(),
+        text: alarm.text.as_stored().to_owned(),
+        text_has_id: alarm.text.has_id(),
         comments: alarm.comments.iter().map(comment_to_wire).collect(),
         cycles_unix_ns: alarm.chatter.recent.iter().map(|ended| ended.0).collect(),
         episode: alarm.chatter.episode.as_ref().map(episode_to_wire),
@@ -84,6 +86,7 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
 }
 
 fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertError> {
+    let bad_cause = Message::from_stored(record.bad_cause, record.bad_cause_has_id);
     let bad_quality_since = record.bad_since_unix_ns.map(Timestamp);
     let alarm = Alarm {
         condition: condition_from_wire(record.condition, record.condition_since_unix_ns, record.condition_severity)?,
@@ -99,10 +102,10 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
         occurrence: record.occurrence,
         raised: Timestamp(record.raised_unix_ns),
         max_severity: to_u8("alarms.max_severity", record.max_severity)?,
-        quality: bad_quality_since.map_or(Quality::Good, |since| Quality::Bad { cause: record.bad_cause, since }),
+        quality: bad_quality_since.map_or(Quality::Good, |since| Quality::Bad { cause: bad_cause, since }),
         priority: priority_from_wire(record.priority)?,
         value: value_opt(record.value)?,
-        text: record.text,
+        text: Message::from_stored(record.text, record.text_has_id),
         comments: record.comments.into_iter().map(comment_from_wire).collect(),
         chatter: Chatter {
             recent: record.cycles_unix_ns.into_iter().map(Timestamp).collect(),
@@ -201,7 +204,8 @@ fn entry_to_wire(entry: &JournalEntry) -> v1::AlarmJournalRecord {
         value: entry.value.as_ref().map(Into::into),
         announced: entry.announced,
         actor: entry.actor.clone(),
-        text: entry.text.clone(),
+        text: entry.text.as_stored().to_owned(),
+        text_has_id: entry.text.has_id(),
     }
 }
 
@@ -220,7 +224,7 @@ fn entry_from_wire(record: v1::AlarmJournalRecord) -> Result<JournalEntry, Conve
         value: value_opt(record.value)?,
         announced: record.announced,
         actor: record.actor,
-        text: record.text,
+        text: Message::from_stored(record.text, record.text_has_id),
     })
 }
 

@@ -117,7 +117,7 @@ fn is_reachable(segment: usize, fault: HalfAlive, world: &World) -> bool {
 
 fn alarm_text(segment: &str, world: &World) -> Option<String> {
     let alarm = world.log.reference().alarm(&AlarmId::parse(&format!("system/not-controlled/{segment}"))?)?;
-    alarm.reported().active.map(|_| alarm.text.clone())
+    alarm.reported().active.map(|_| alarm.text.to_string())
 }
 
 fn check_cause(fault: HalfAlive, world: &World) -> Result<(), String> {

@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn only_the_lock_holder_may_write() {
         let taken = || control("ann", "taken through x for 5 s at a time", "r", 1);
-        let released = || control("ann", "given back", "", 3);
+        let released = || control("ann", "released", "", 3);
         let expired = |s| control("labkeeper", "ann did not renew it in time", "", s);
         assert_eq!(
             count_violations(&[set("bob", "", 0), taken(), set("ann", "", 2), set("bob", LOCKED_CODE, 2), released(), set("bob", "", 3)]),

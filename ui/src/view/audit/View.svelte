@@ -16,6 +16,7 @@
   import Tabs from '../parts/Tabs.svelte';
   import { firstBrokenEntry } from './chain';
   import { fitNames } from '../../data/columns';
+  import { detailOf } from '../../data/from-audit';
   import { auditColumns } from './columns';
   import Entry from './Entry.svelte';
   import { type Row, toCsv, toJsonl } from './export';
@@ -133,13 +134,13 @@
         <span role="gridcell" class="who" title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
           >{entry.proof && '✓ '}{entry.actor}</span
         >
-        <span role="gridcell" class="text" data-prose title={entry.detail}
+        <span role="gridcell" class="text" data-prose title={detailOf(entry)}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b
             >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b class="refused"
               >Outcome {outcomes.get(entry.commandId)}:</b
             >{/if}
           {#if member}<span class="chip">{member.position}</span>{/if}
-          {entry.detail}{#if entry.reason && !entry.detail.includes(entry.reason)}<span class="quiet">: {entry.reason}</span>{/if}</span
+          {detailOf(entry)}{#if entry.reason && !entry.detail.includes(entry.reason)}<span class="quiet">: {entry.reason}</span>{/if}</span
         >
       {/snippet}
       {#snippet none()}

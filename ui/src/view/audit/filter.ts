@@ -38,10 +38,10 @@ export function print({ by, action, isRefused, freeText }: AuditTerms): string {
 /** `sinceMs` is UTC. */
 export function filterOf(terms: AuditTerms, sinceMs: number): (entry: AuditEntry) => boolean {
   const texts = terms.freeText.toLowerCase().split(/\s+/).filter(Boolean);
-  return ({ timeUnixNs, actor, action, target, detail, reason, refused, proof, from }) => {
+  return ({ timeUnixNs, actor, action, target, detail, rewordedDetail, reason, refused, proof, from }) => {
     if (timeUnixNs < BigInt(Math.round(sinceMs)) * 1_000_000n || (terms.isRefused && refused === '')) return false;
     if ((terms.by && actor !== terms.by) || (terms.action && action !== terms.action)) return false;
-    const all = `${target} ${detail} ${reason} ${refused} ${proof} ${from}`.toLowerCase();
+    const all = `${target} ${detail} ${rewordedDetail} ${reason} ${refused} ${proof} ${from}`.toLowerCase();
     return texts.every((text) => all.includes(text));
   };
 }

@@ -1,5 +1,6 @@
 // Describes the events that the user missed, as one line and as a list. This module does no I/O.
 
+import { detailOf } from '../../data/from-audit';
 import { describeAlarm } from '../../format/alarm';
 import { formatList } from '../../format/list';
 import { formatSpan } from '../../format/time';
@@ -44,10 +45,10 @@ export function missedEvents(missed: Missed, takeovers: readonly TakeoverStatus[
     const { displayName, source } = describeAlarm(alarm, site);
     return { ms: msOf(timeUnixNs), text: `${displayName}, ${source}`, actor: '' };
   });
-  const commands = commandsIn(missed).map(({ timeUnixNs, target, detail, actor }) => ({
-    ms: msOf(timeUnixNs),
-    text: `${target}: ${detail}`,
-    actor,
+  const commands = commandsIn(missed).map((entry) => ({
+    ms: msOf(entry.timeUnixNs),
+    text: `${entry.target}: ${detailOf(entry)}`,
+    actor: entry.actor,
   }));
   const moves = takeovers.map(({ segment, from, to, beganUnixMs }) => ({
     ms: Number(beganUnixMs),

@@ -65,13 +65,13 @@ mod tests {
         for (tag, keys, expected) in [
             (NUMBER, "digits = 0", "0 is not between 1 and 15"),
             (NUMBER, "digits = 3, decimals = 1", "both digits and decimals"),
-            (NUMBER, "display = { min = 2, max = 1 }", "are not a range"),
+            (NUMBER, "display = { min = 2, max = 1 }", "are not a valid range"),
             (NUMBER, "display = { min = 0, log = true }", "cannot reach zero"),
-            (NUMBER, "title = ' Gauge'", "is not one line"),
+            (NUMBER, "title = ' Gauge'", "must be one line"),
             (VALVE, "digits = 3", "applies only to a number"),
             (VALVE, "labels = { true = 'open' }", "one label for false and one for true"),
             (VALVE, "labels = { false = 'Open', true = 'open' }", "two different labels"),
-            (VALVE, "labels = { false = 'on', true = 'off' }", "could be taken for another value"),
+            (VALVE, "labels = { false = 'on', true = 'off' }", "could be mistaken for another value"),
         ] {
             let error = parse("", &format!("{tag}, {keys}")).expect_err(keys);
             assert!(error.contains(expected), "{error}");

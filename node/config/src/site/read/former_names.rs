@@ -26,7 +26,7 @@ pub(super) fn check(site: &SiteSpec) -> Vec<Problem> {
             (Severity::Warning, message, "give that tag an unused name if it measures something else")
         };
         let path = ["devices", path.device(), "tags", path.tag(), "was"].map(str::to_owned).to_vec();
-        problems.push(Problem { severity, path, message, remedy: remedy.to_owned() });
+        problems.push(Problem { severity, path, message: message.into(), remedy: remedy.into() });
     }
     problems
 }

@@ -100,8 +100,8 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
             _ => is_invalid(path),
         };
         if !is_follow_on {
-            // The remedy is a stored text, so the hint is added here.
-            let mixes_powers = problem.remedy.ends_with("the same dimension") && problem.message.contains('^');
+            // The remedy cannot depend on the unit without changing what older feature levels store, so the hint is added here.
+            let mixes_powers = problem.remedy == labkeeper_model::msg!(use_same_dimension) && problem.message.contains('^');
             let hint = if mixes_powers { ", or write a polynomial with number(x, UNIT)" } else { "" };
             source.add_at_path(problem.severity, path, InvalidValue::new(problem.message.clone(), format!("{}{hint}", problem.remedy)));
         }

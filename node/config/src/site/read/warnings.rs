@@ -17,7 +17,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
     let mut problems = vec![];
     let mut warn = |path: &[&str], message: &str, remedy: &str| {
         let path = ["devices"].iter().chain(path).map(|key| (*key).to_owned()).collect();
-        problems.push(Problem { severity: Severity::Warning, path, message: message.to_owned(), remedy: remedy.to_owned() });
+        problems.push(Problem { severity: Severity::Warning, path, message: message.into(), remedy: remedy.into() });
     };
     let default_within =
         format!("`within` is missing, so an action that is not counted after {:?} is reported as not executed", ActionSpec::WITHIN_DEFAULT);

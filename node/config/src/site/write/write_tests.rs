@@ -232,7 +232,7 @@ fn recording_rule_round_trips_and_is_validated() {
     assert_eq!(round_trip("record = { deadband = 0.5 }"), Ok(every(60, 0.5)));
     assert_eq!(round_trip("record = { every = \"5s\" }"), Ok(every(5, 0.0)));
     for (bad, expected) in
-        [("{ every = \"10ms\" }", "is not between"), ("{ deadband = -1 }", "is not a deadband"), ("\"off\"", "true or false")]
+        [("{ every = \"10ms\" }", "is not between"), ("{ deadband = -1 }", "is not a valid deadband"), ("\"off\"", "true or false")]
     {
         let error = round_trip(&format!("record = {bad}")).expect_err(bad);
         assert!(error.contains(expected), "{error}");

@@ -2,7 +2,7 @@
 
 use super::{Findings, INTERVAL_MAX};
 use crate::site::{Access, AlarmClass, AlarmKind, AlarmSpec, DeviceSpec, Levels, SiteSpec, TagSpec};
-use crate::{TagPath, Value};
+use crate::{TagPath, Value, msg};
 use std::time::Duration;
 
 /// Maximum alarm delay, and maximum window for a rate. After more than a day, operators would not connect the alarm with its cause.
@@ -17,23 +17,23 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpe
         findings.check_text_len(key, "", text);
     }
     if tag.access == Access::Write {
-        findings.error(&["type"], "the tag is never read".into(), "put the alarm on a tag that is read");
+        findings.error(&["type"], msg!(tag_is_never_read), msg!(put_alarm_on_readable_tag));
     }
     check_kind(findings, site, device, tag, &alarm.kind);
     check_deadband(findings, alarm);
     if guidance.response_time.is_some_and(|time| time.is_zero()) {
-        findings.error(&["response_time"], "nobody responds in no time".into(), "give a time, or remove it");
+        findings.error(&["response_time"], msg!(response_time_is_zero), msg!(give_time_or_remove));
     }
     for (key, delay) in [("on_delay", alarm.on_delay), ("off_delay", alarm.off_delay)] {
         if delay > DELAY_MAX {
-            findings.error(&[key], format!("{delay:?} is longer than a day"), "choose a shorter delay");
+            findings.error(&[key], msg!(longer_than_a_day, delay), msg!(choose_shorter_delay));
         }
     }
     if let Some(interval) = alarm.re_alarm.filter(|interval| *interval < RE_ALARM_MIN || *interval > DELAY_MAX) {
-        findings.error(&["re_alarm"], format!("{interval:?} is not between a minute and a day"), "choose a time in that range");
+        findings.error(&["re_alarm"], msg!(not_between_minute_and_day, interval), msg!(choose_time_in_range));
     }
     if let Some(class) = alarm.class.as_ref().filter(|class| !site.classes.contains_key(class.as_str())) {
-        findings.error(&["class"], format!("there is no class {:?}", class.as_str()), "declare it under [classes]");
+        findings.error(&["class"], msg!(unknown_class, format!("{:?}", class.as_str())), msg!(declare_class));
     }
 }
 
@@ -41,7 +41,7 @@ fn check_kind(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec, tag
     // A discrepancy alarm does not need a numeric tag: it also covers a valve that is not in its commanded position.
     let needs_number = matches!(kind, AlarmKind::Levels(_) | AlarmKind::Deviation { .. } | AlarmKind::Rate { .. });
     if needs_number && !tag.value_type.is_number() {
-        findings.error(&["type"], format!("a {} has no high or low", tag.value_type), "put the alarm on a number");
+        findings.error(&["type"], msg!(alarm_needs_number, tag.value_type), msg!(put_alarm_on_number));
     }
     match kind {
         AlarmKind::Levels(levels) => check_levels(findings, tag, levels),
@@ -56,25 +56,25 @@ fn check_kind(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec, tag
         AlarmKind::Equals { value } => {
             // Site files have signed 64-bit integers, so a larger value could not be exported to one.
             if matches!(value, Value::U64(large) if i64::try_from(*large).is_err()) {
-                findings.error(&["value"], format!("{value} is more than a site file can hold"), "choose a value below 2^63");
+                findings.error(&["value"], msg!(too_large_for_site_file, value), msg!(choose_value_below_2_pow_63));
             } else if let Err(error) = tag.coerce(value) {
-                findings.error(&["value"], format!("the tag is never that: {error}"), "choose a value that the tag can have");
+                findings.error(&["value"], msg!(impossible_alarm_value, error), msg!(choose_possible_value));
             }
         }
         AlarmKind::Discrepancy { tolerance, settle } => {
             if !tag.access.is_writable() {
-                findings.error(&["type"], "nothing is ever written to the tag".into(), "put the alarm on a tag with setpoints");
+                findings.error(&["type"], msg!(tag_not_writable), msg!(put_alarm_on_tag_with_setpoints));
             }
             if !(tolerance.is_finite() && *tolerance >= 0.0) {
-                findings.error(&["tolerance"], format!("{tolerance} is not a tolerance"), "give a number that is not negative");
+                findings.error(&["tolerance"], msg!(invalid_tolerance, tolerance), msg!(give_non_negative_number));
             }
             check_duration(findings, "settle", *settle, INTERVAL_MAX);
         }
         AlarmKind::Stale { after } => {
             check_duration(findings, "after", *after, DELAY_MAX);
             if *after <= device.poll_interval(tag) {
-                let message = format!("{after:?} is not longer than the {:?} from one reading to the next", device.poll_interval(tag));
-                findings.error(&["after"], message, "choose a longer time, or poll the device more often");
+                let message = msg!(not_longer_than_poll, after, device.poll_interval(tag));
+                findings.error(&["after"], message, msg!(choose_longer_time_or_poll_faster));
             }
         }
         AlarmKind::Changed | AlarmKind::Expression { .. } => {}
@@ -85,17 +85,17 @@ fn check_kind(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec, tag
 fn check_reference(findings: &mut Findings, site: &SiteSpec, tag: &TagSpec, from: Option<&TagPath>) {
     let Some(path) = from else {
         if !tag.access.is_writable() {
-            findings.error(&["from"], "the tag has no setpoint to deviate from".into(), "name the tag to compare with");
+            findings.error(&["from"], msg!(no_setpoint_to_deviate_from), msg!(name_tag_to_compare));
         }
         return;
     };
     match site.tag(path) {
-        None => findings.error(&["from"], format!("the site has no tag {path}"), "name a tag of the site"),
+        None => findings.error(&["from"], msg!(unknown_tag, path), msg!(name_tag_of_site)),
         Some((_, other)) if std::ptr::eq(other, tag) => {
-            findings.error(&["from"], "nothing deviates from itself".into(), "name another tag");
+            findings.error(&["from"], msg!(tag_cannot_deviate_from_itself), msg!(name_another_tag));
         }
         Some((_, other)) if !other.access.is_readable() || !other.value_type.is_number() => {
-            findings.error(&["from"], format!("{path} is not a number that can be read"), "name another tag");
+            findings.error(&["from"], msg!(not_a_readable_number, path), msg!(name_another_tag));
         }
         Some(_) => {}
     }
@@ -105,7 +105,7 @@ fn check_reference(findings: &mut Findings, site: &SiteSpec, tag: &TagSpec, from
 fn check_deadband(findings: &mut Findings, alarm: &AlarmSpec) {
     let deadband = alarm.deadband;
     if !(deadband.is_finite() && deadband >= 0.0) {
-        return findings.error(&["deadband"], format!("{deadband} is not a deadband"), "give a number that is not negative");
+        return findings.error(&["deadband"], msg!(invalid_deadband, deadband), msg!(give_non_negative_number));
     }
     if deadband == 0.0 {
         return;
@@ -116,13 +116,13 @@ fn check_deadband(findings: &mut Findings, alarm: &AlarmSpec) {
         AlarmKind::Rate { per_s, .. } => *per_s,
         AlarmKind::Discrepancy { tolerance, .. } => *tolerance,
         AlarmKind::Equals { .. } | AlarmKind::Changed | AlarmKind::Stale { .. } | AlarmKind::Expression { .. } => {
-            let message = format!("an alarm of type {:?} has no limit to come back from", alarm.kind.keyword());
-            return findings.warning(&["deadband"], message, "remove it; off_delay keeps the alarm from chattering");
+            let message = msg!(deadband_does_not_apply, format!("{:?}", alarm.kind.keyword()));
+            return findings.warning(&["deadband"], message, msg!(remove_deadband));
         }
     };
     if deadband >= limit {
-        let message = format!("{deadband} reaches back to zero, so the alarm ends only at exactly zero");
-        findings.warning(&["deadband"], message, "choose one smaller than the limit");
+        let message = msg!(deadband_not_below_limit, deadband);
+        findings.warning(&["deadband"], message, msg!(choose_deadband_below_limit));
     }
 }
 
@@ -132,38 +132,38 @@ fn check_clearing_range(findings: &mut Findings, levels: &Levels, deadband: f64)
     if let (Some(below), Some(above)) = (below, above)
         && above - below <= deadband
     {
-        let message = format!("{deadband} leaves no value between {below} and {above} at which the alarm ends");
-        findings.error(&["deadband"], message, "choose a smaller one");
+        let message = msg!(deadband_leaves_no_range, deadband, below, above);
+        findings.error(&["deadband"], message, msg!(choose_smaller_deadband));
     }
 }
 
 fn check_levels(findings: &mut Findings, tag: &TagSpec, levels: &Levels) {
     let configured: Vec<f64> = [levels.lolo, levels.lo, levels.hi, levels.hihi].into_iter().flatten().collect();
     if configured.is_empty() {
-        findings.error(&["type"], "no limit is declared".into(), "give one of lolo, lo, hi and hihi");
+        findings.error(&["type"], msg!(no_limit_is_declared), msg!(give_a_level));
     }
     for limit in &configured {
         let outside = tag.limits.is_some_and(|l| *limit < l.min || *limit > l.max);
         if !limit.is_finite() || outside {
-            findings.error(&["limit"], format!("{limit} lies outside the tag's range"), "choose a limit within the tag's limits");
+            findings.error(&["limit"], msg!(limit_outside_tag_range, limit), msg!(choose_limit_within_tag_limits));
         }
     }
     let (below, above) = (levels.lo.or(levels.lolo), levels.hi.or(levels.hihi));
     let is_always_active = matches!((below, above), (Some(below), Some(above)) if below >= above);
     if is_always_active || configured.windows(2).any(|pair| pair[0] > pair[1]) {
-        findings.error(&["type"], "lolo, lo, hi and hihi do not rise in this order".into(), "order the limits");
+        findings.error(&["type"], msg!(levels_out_of_order), msg!(order_limits));
     }
 }
 
 fn check_positive(findings: &mut Findings, key: &str, number: f64) {
     if !(number.is_finite() && number > 0.0) {
-        findings.error(&[key], format!("{number} is no limit for a difference"), "give a number above zero");
+        findings.error(&[key], msg!(invalid_difference_limit, number), msg!(give_number_above_zero));
     }
 }
 
 fn check_duration(findings: &mut Findings, key: &str, time: Duration, max: Duration) {
     if time.is_zero() || time > max {
-        findings.error(&[key], format!("{time:?} is not between 1ms and {max:?}"), "choose a time in that range");
+        findings.error(&[key], msg!(not_between_1ms_and, time, max), msg!(choose_time_in_range));
     }
 }
 
@@ -171,11 +171,11 @@ fn check_duration(findings: &mut Findings, key: &str, time: Duration, max: Durat
 pub(super) fn check_class(findings: &mut Findings, class: &AlarmClass) {
     findings.check_text_len("description", "", &class.description);
     if class.shelvable && class.max_shelve.is_zero() {
-        findings.error(&["max_shelve"], "nothing can be shelved for no time".into(), "give a time, or say shelvable = false");
+        findings.error(&["max_shelve"], msg!(maximum_shelving_time_is_zero), msg!(give_shelving_time));
     }
     if class.max_shelve > AlarmClass::MAX_SHELVE_CAP {
-        let message = format!("{:?} is longer than {:?}", class.max_shelve, AlarmClass::MAX_SHELVE_CAP);
-        findings.error(&["max_shelve"], message, "choose a shorter time; a shelf can be renewed");
+        let message = msg!(longer_than, class.max_shelve, AlarmClass::MAX_SHELVE_CAP);
+        findings.error(&["max_shelve"], message, msg!(choose_shorter_shelving_time));
     }
 }
 

@@ -1,8 +1,8 @@
 //! Validates the keys that give a tag's numbers a meaning: `labels`, `valid` and `invalid`.
 
 use super::Findings;
-use crate::Value;
 use crate::site::{AlarmKind, NoValueCodes, TagSpec, ValueType};
+use crate::{Message, Value, msg};
 use std::collections::BTreeSet;
 
 /// Maximum number of labels and of "no value" codes. One byte's range is enough for a motor drive's fault list. The labels are sent with
@@ -18,10 +18,10 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
     }
     if let Some(valid) = tag.valid {
         if !(valid.min.is_finite() && valid.max.is_finite() && valid.min <= valid.max) {
-            findings.error(&["valid"], format!("{} to {} is not a range", valid.min, valid.max), "give min and max with min <= max");
+            findings.error(&["valid"], msg!(invalid_range, valid.min, valid.max), msg!(give_ordered_range));
         }
         if !tag.value_type.is_number() {
-            findings.error(&["valid"], format!("a {} has no range", tag.value_type), "remove valid");
+            findings.error(&["valid"], msg!(type_has_no_range, tag.value_type), msg!(remove_valid));
         }
     }
     if tag.invalid != NoValueCodes::Never {
@@ -31,66 +31,58 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
         && tag.value_type != ValueType::Bool
         && let Some(code) = codes.iter().find(|code| Value::U64(bits.max_value()).as_f64() < Some(**code))
     {
-        findings.error(
-            &["invalid"],
-            format!("its {} bits are never {code}", bits.count),
-            "give the code of these bits, or true for the register's own",
-        );
+        findings.error(&["invalid"], msg!(code_does_not_fit_bits, bits.count, code), msg!(give_code_of_bits));
     }
     for (key, is_given) in [("valid", tag.valid.is_some()), ("invalid", tag.invalid != NoValueCodes::Never), ("poll", tag.poll.is_some())] {
         if is_given && !tag.access.is_readable() {
-            findings.error(&[key], "the tag is never read".into(), "remove it, or set access = \"rw\"");
+            findings.error(&[key], msg!(tag_is_never_read), msg!(remove_or_make_readable));
         }
     }
 }
 
 fn check_labels(findings: &mut Findings, tag: &TagSpec) {
-    let mut error = |message: String, remedy| findings.error(&["labels"], message, remedy);
+    let mut error = |message: Message, remedy| findings.error(&["labels"], message, remedy);
     if !(tag.value_type.is_integer() && tag.is_unscaled()) {
-        return error("only whole numbers without scale and offset have labels".into(), "remove labels, or use a type like u16");
+        return error(msg!(labels_need_integer), msg!(remove_labels_or_change_type));
     }
     if tag.labels.0.len() > CODES_MAX {
-        return error(format!("{} labels are more than {CODES_MAX}", tag.labels.0.len()), "keep those that are met");
+        return error(msg!(too_many_labels, tag.labels.0.len(), CODES_MAX), msg!(keep_only_labels_that_occur));
     }
     let (min, max) = tag.engineering_range();
     let mut seen = BTreeSet::new();
     for (code, label) in &tag.labels.0 {
         if Value::I64(*code).as_f64().is_some_and(|code| code < min || code > max) {
-            error(format!("the tag is never {code}: it holds {min} to {max}"), "correct the code or the type");
+            error(msg!(code_out_of_range, code, min, max), msg!(correct_code_or_type));
         }
         if label.is_empty() || label.len() > LABEL_LEN_MAX || label.trim() != label || label.contains(char::is_control) {
-            error(format!("the label of {code} is not 1 to {LABEL_LEN_MAX} bytes without space around them"), "write it like \"heating\"");
+            error(msg!(invalid_label, code, LABEL_LEN_MAX), msg!(example_label));
         } else if label.parse::<f64>().is_ok() || label.parse::<bool>().is_ok() {
-            error(format!("{label:?} could be taken for a value"), "add a unit or a word, like \"9600 baud\"");
+            error(msg!(label_looks_like_value, format!("{label:?}")), msg!(add_word_to_label));
         } else if !seen.insert(label.to_ascii_lowercase()) {
-            error(format!("{label:?} stands for two codes"), "give each a word of its own");
+            error(msg!(duplicate_label, format!("{label:?}")), msg!(give_each_code_its_own_label));
         }
     }
     if tag.ramp_per_s.is_some() {
-        error("a ramp would pass through the states between two codes".into(), "remove ramp");
+        error(msg!(ramp_with_labels), msg!(remove_ramp));
     }
     let alarms = tag.alarms.iter().filter_map(|alarm| if let AlarmKind::Equals { value } = &alarm.kind { Some(value) } else { None });
     if alarms.chain(&tag.safe).any(|value| matches!(value, Value::Text(label) if tag.labels.code(label).is_some())) {
-        error("safe or an alarm has a word, which only a site file turns into its code".into(), "give the code there");
+        error(msg!(label_instead_of_code), msg!(use_code_instead));
     }
 }
 
 fn check_invalid(findings: &mut Findings, invalid: &NoValueCodes, stored: ValueType) {
     let Some((min, max)) = stored.raw_range() else {
-        return findings.error(&["invalid"], format!("a {stored} has no code for \"no value\""), "remove invalid");
+        return findings.error(&["invalid"], msg!(type_has_no_invalid_code, stored), msg!(remove_invalid));
     };
     let NoValueCodes::Codes(codes) = invalid else { return };
     if codes.is_empty() || codes.len() > CODES_MAX {
-        return findings.error(&["invalid"], format!("{} codes are not 1 to {CODES_MAX}", codes.len()), "write it like [0x7FFF], or true");
+        return findings.error(&["invalid"], msg!(wrong_number_of_codes, codes.len(), CODES_MAX), msg!(example_invalid_codes));
     }
     // A signed code may be given as its bit pattern, which can be as large as max - min.
     let is_possible =
         |code: f64| if stored.is_integer() { code.fract() == 0.0 && (min..=max - min).contains(&code) } else { code.is_finite() };
     if let Some(code) = codes.iter().find(|code| !is_possible(**code)) {
-        findings.error(
-            &["invalid"],
-            format!("a {stored} is never {code}"),
-            "give the number as the device sends it, before scale and offset",
-        );
+        findings.error(&["invalid"], msg!(code_does_not_fit_type, stored, code), msg!(give_raw_number));
     }
 }

@@ -1,8 +1,8 @@
 //! Validates a computed device and its tags. `labkeeper-expression` validates their expressions.
 
 use super::Findings;
-use crate::Name;
 use crate::site::{DeviceSpec, Fencing, NoValueCodes, TagSpec, ValueType};
+use crate::{Name, msg};
 
 pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &DeviceSpec) {
     for (key, is_given) in [
@@ -14,21 +14,21 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
         ("simulate", device.simulate.is_some()),
     ] {
         if is_given {
-            findings.error(&[key], "does not apply to a computed device, which has no connection".into(), "remove it");
+            findings.error(&[key], msg!(not_for_computed_device), msg!(remove_it));
         }
     }
 }
 
 pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
     if tag.access.is_writable() {
-        findings.error(&["access"], "a computed tag is read-only".into(), "remove it");
+        findings.error(&["access"], msg!(computed_tag_is_read_only), msg!(remove_it));
     }
     if !matches!(tag.value_type, ValueType::F64 | ValueType::Bool) {
-        findings.error(&["type"], "a computed tag has the type f64 or bool".into(), "remove it for a number, or write \"bool\"");
+        findings.error(&["type"], msg!(invalid_computed_type), msg!(remove_type_or_write_bool));
     }
     for (key, is_given) in [("scale", tag.scale != 1.0), ("offset", tag.offset != 0.0), ("invalid", tag.invalid != NoValueCodes::Never)] {
         if is_given {
-            findings.error(&[key], "does not apply to a computed tag".into(), "make it part of expr");
+            findings.error(&[key], msg!(not_for_computed_tag), msg!(make_it_part_of_expr));
         }
     }
 }

@@ -4,7 +4,7 @@ use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, liven
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
-use crate::{LeaseTerms, Name, TagPath};
+use crate::{LeaseTerms, Name, TagPath, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name
         ("max_age", !matches!(driver, DriverKind::Mqtt | DriverKind::Python) && !driver.has_variables() && device.max_age.is_some()),
     ] {
         if is_inapplicable {
-            findings.error(&[key], format!("means nothing to the driver {}", driver.as_str()), "remove it");
+            findings.error(&[key], msg!(key_not_for_driver, driver.as_str()), msg!(remove_it));
         }
     }
     findings.check_duration(&["max_age"], device.max_age, POLL_MIN..=AGE_MAX);
@@ -53,12 +53,12 @@ pub(super) fn check_source(findings: &mut Findings, device: &DeviceSpec, tag: &T
         Source::Method { .. } if device.driver == DriverKind::Python => python::check_tag(findings, tag),
         Source::Expression(_) if device.is_computed() => computed::check_tag(findings, tag),
         other => {
-            let remedy = "give register for Modbus, ask or write for lines, topic or publish for MQTT";
-            findings.error(&[], format!("{other} means nothing to the driver {}", device.driver.as_str()), remedy);
+            let remedy = msg!(give_source_key);
+            findings.error(&[], msg!(source_not_for_driver, other, device.driver.as_str()), remedy);
         }
     }
     if matches!(tag.value_type, ValueType::Bcd16 | ValueType::Bcd32) {
-        findings.error(&["type"], format!("only registers hold {}", tag.value_type), "use u32");
+        findings.error(&["type"], msg!(type_needs_register, tag.value_type), msg!(use_u32));
     }
 }
 
@@ -73,12 +73,12 @@ fn check_effect(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
         || site.devices.values().any(|other| other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe);
     match device.effect {
         Some(effect) if effect > longest && !matches!(device.fencing, Fencing::Gate { .. }) => {
-            let message = format!("a write that may act after {effect:?} could outlast its owner's lease, which is sure for {longest:?}");
-            findings.error(&["effect"], message, "put a gate before it");
+            let message = msg!(effect_outlasts_lease, effect, longest);
+            findings.error(&["effect"], message, msg!(add_gate));
         }
         Some(effect) if effect > before_safe && writes_safe_values() && !matches!(device.fencing, Fencing::Gate { .. }) => {
-            let message = format!("with more than {before_safe:?}, one slow renewal of a lease would write safe values");
-            findings.error(&["effect"], message, "put a gate before it, or use its watchdog instead of on_lease_loss = \"safe\"");
+            let message = msg!(effect_causes_safe_values, before_safe);
+            findings.error(&["effect"], message, msg!(add_gate_or_use_watchdog));
         }
         effect => findings.check_duration(&["effect"], effect, Duration::from_millis(1)..=LeaseTerms::TIME_MAX),
     }
@@ -87,21 +87,21 @@ fn check_effect(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
 fn check_heartbeat(findings: &mut Findings, site: &SiteSpec, (name, device): (&Name, &DeviceSpec), heartbeat: &Heartbeat) {
     findings.check_duration(&["heartbeat", "every"], Some(heartbeat.every), POLL_MIN..=INTERVAL_MAX);
     if let Some(watchdog) = device.watchdog.filter(|watchdog| *watchdog <= heartbeat.every) {
-        findings.error(&["heartbeat", "every"], format!("the watchdog trips after {watchdog:?}"), "beat several times within that");
+        findings.error(&["heartbeat", "every"], msg!(watchdog_trips_after, watchdog), msg!(shorten_heartbeat_interval));
     }
     let can_count = |tag: &&TagSpec| {
         let is_discrete = tag.value_type == ValueType::Bool || tag.value_type.is_integer();
         is_discrete && tag.access.is_writable() && tag.is_unscaled() && tag.limits.is_none()
     };
     let Some(tag) = device.tags.get(&heartbeat.tag).filter(can_count) else {
-        let message = format!("the device has no tag {:?} that is written and can count", heartbeat.tag.as_str());
-        return findings.error(&["heartbeat", "tag"], message, "name a writable bool, or a whole number without scale and limits");
+        let message = msg!(invalid_heartbeat_tag, format!("{:?}", heartbeat.tag.as_str()));
+        return findings.error(&["heartbeat", "tag"], message, msg!(name_heartbeat_tag));
     };
     let path = TagPath::new(&device.segment, name, &heartbeat.tag);
     let is_interlocked = site.interlocks.values().any(|interlock| interlock.tags.contains(&path));
     if is_interlocked || tag.dangerous || tag.action.is_some() || tag.select.is_some() {
-        let message = format!("{} is guarded, and a heartbeat asks nobody", heartbeat.tag);
-        findings.error(&["heartbeat", "tag"], message, "name a tag without interlock, dangerous, action and select");
+        let message = msg!(heartbeat_tag_is_protected, heartbeat.tag);
+        findings.error(&["heartbeat", "tag"], message, msg!(name_unprotected_tag));
     }
 }
 
@@ -114,15 +114,15 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
         findings.within(&["devices", name.as_str()], |findings| {
             let (first, driver) = *links.entry(&device.address).or_insert((name, device.driver));
             if first != name && [driver, device.driver].contains(&DriverKind::Python) {
-                let message = format!("{first} is at {} too, and a class in Python shares its link with nobody", device.address);
-                return findings.error(&[], message, "give one class the tags of both, or correct the address");
+                let message = msg!(python_link_is_shared, first, device.address);
+                return findings.error(&[], message, msg!(merge_python_classes));
             }
             check_connection(findings, device, *connections.entry((&device.address, &device.segment)).or_insert((name, device)));
             if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {
                 let (other, segment) = *lines.entry(&device.address).or_insert((name, &device.segment));
                 if *segment != device.segment {
-                    let message = format!("{other} of {segment} is on the same line, where two owners would get each other's answers");
-                    findings.error(&["segment"], message, "put both into one segment");
+                    let message = msg!(line_in_two_segments, other, segment);
+                    findings.error(&["segment"], message, msg!(put_both_into_one_segment));
                 }
             }
             if !device.driver.serves_many_segments() {
@@ -143,8 +143,8 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
 
 fn check_connection(findings: &mut Findings, device: &DeviceSpec, (name, other): (&Name, &DeviceSpec)) {
     if other.driver == device.driver && other.line.select.is_some() != device.line.select.is_some() {
-        let message = format!("of it and {name} at the same address only one has `select`, so the other's lines would reach that one");
-        findings.error(&["address"], message, "declare select for both");
+        let message = msg!(select_differs, name);
+        findings.error(&["address"], message, msg!(declare_select_for_both));
     }
     for (key, differs) in [
         ("driver", other.driver != device.driver),
@@ -157,11 +157,7 @@ fn check_connection(findings: &mut Findings, device: &DeviceSpec, (name, other):
         ("tls", other.mqtt.login.tls != device.mqtt.login.tls),
     ] {
         if differs {
-            findings.error(
-                &[key],
-                format!("is not that of {name} at the same address"),
-                "they share one connection: declare the same for both",
-            );
+            findings.error(&[key], msg!(differs_at_same_address, name), msg!(declare_same_for_connection));
         }
     }
 }
@@ -169,15 +165,15 @@ fn check_connection(findings: &mut Findings, device: &DeviceSpec, (name, other):
 fn check_unit(findings: &mut Findings, device: &DeviceSpec, (name, other): (&Name, &DeviceSpec), sharing: UnitSharing) {
     let is_token = |device: &DeviceSpec| matches!(device.fencing, Fencing::DeviceToken { .. });
     if sharing == UnitSharing::Exclusive || other.segment != device.segment {
-        let message = format!("unit {} at {} is {name} already", device.unit_id, device.address);
-        findings.error(&["address"], message, "put all its tags under one device, or correct address or unit_id");
+        let message = msg!(unit_already_used, device.unit_id, device.address, name);
+        findings.error(&["address"], message, msg!(merge_devices_or_correct_address));
         if other.segment == device.segment {
-            findings.warning(&["address"], "devices share a unit from the site's level 2 on".into(), "say `labkeeper cluster level raise`");
+            findings.warning(&["address"], msg!(sharing_needs_level_2), msg!(raise_feature_level));
         }
     } else if other.fencing != device.fencing && (is_token(other) || is_token(device)) {
-        findings.error(&["fence"], format!("{name} is the same unit, and declared as {}", other.fencing), "declare the same for both");
+        findings.error(&["fence"], msg!(unit_fencing_differs, name, other.fencing), msg!(declare_same_for_both));
     } else if !device.tags.is_empty() && device.tags.values().map(|tag| &tag.source).eq(other.tags.values().map(|tag| &tag.source)) {
-        let message = format!("{name} is the same unit, with the same tags");
-        findings.error(&["address"], message, "correct address, unit_id or base of one of them");
+        let message = msg!(duplicate_unit, name);
+        findings.error(&["address"], message, msg!(correct_address_or_unit_id));
     }
 }

@@ -1,8 +1,8 @@
 //! Validates the `[publish]` tables that serve tags over EPICS.
 
 use super::{Findings, sink};
-use crate::Selector;
 use crate::site::{BrokerLogin, EpicsPublish, PublishSpec, SiteSpec};
+use crate::{Selector, msg};
 use std::collections::BTreeMap;
 
 /// The longest record name that caproto accepts, in characters.
@@ -18,7 +18,7 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
             check_table(findings, publish, epics);
             check_names(findings, site, publish);
             if let Some(other) = prefixes.insert(&publish.prefix, name) {
-                findings.error(&["prefix"], format!("{other} has the same prefix"), "give each its own prefix, or merge the two");
+                findings.error(&["prefix"], msg!(duplicate_prefix, other), msg!(give_each_its_own_prefix));
             }
         });
     }
@@ -26,21 +26,21 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
 
 fn check_table(findings: &mut Findings, publish: &PublishSpec, epics: &EpicsPublish) {
     if !epics.ca && !epics.pva {
-        findings.error(&["epics"], "names no protocol".into(), "write it like [\"ca\", \"pva\"]");
+        findings.error(&["epics"], msg!(names_no_protocol), msg!(example_epics_protocols));
     }
     if !publish.mqtt.is_empty() || publish.login != BrokerLogin::default() {
-        findings.error(&["epics"], "the table also has the keys of an MQTT broker".into(), "use one table for each");
+        findings.error(&["epics"], msg!(epics_with_mqtt_keys), msg!(use_one_table_for_each));
     }
     findings.check_text_len("prefix", "", &publish.prefix);
     if !publish.prefix.bytes().all(|byte| byte.is_ascii_graphic() && !b".$\"'".contains(&byte)) {
-        findings.error(&["prefix"], format!("{:?} has a character that PV names cannot have", publish.prefix), "write it like \"LK:\"");
+        findings.error(&["prefix"], msg!(invalid_pv_prefix, format!("{:?}", publish.prefix)), msg!(example_pv_prefix));
     }
     if epics.clients.is_empty() {
-        findings.error(&["clients"], "is empty, so no client would be answered".into(), "add clients = [{ from = \"10.2.0.0/24\" }]");
+        findings.error(&["clients"], msg!(no_epics_clients), msg!(example_epics_clients));
     }
     for (key, count) in [("clients", epics.clients.len()), ("beacons", epics.beacons.len())] {
         if count > ADDRESSES_MAX {
-            findings.error(&[key], format!("{count} entries are more than {ADDRESSES_MAX}"), "name whole networks");
+            findings.error(&[key], msg!(too_many_entries, count, ADDRESSES_MAX), msg!(name_whole_networks));
         }
     }
     findings.check_unique("clients", &epics.clients.iter().map(|client| client.from).collect::<Vec<_>>());
@@ -59,14 +59,14 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
         dotted.extend(path.as_str().contains('.').then(name));
         long.extend((publish.prefix.len() + path.as_str().len() + suffix.len() > NAME_LEN_MAX).then(name));
     }
-    let too_long = format!("has more than {NAME_LEN_MAX} characters, which caproto refuses");
-    for (names, problem) in [(dotted, "has a dot, after which EPICS tools expect a field"), (long, too_long.as_str())] {
+    let too_long = msg!(pv_name_too_long, NAME_LEN_MAX);
+    for (names, problem) in [(dotted, msg!(pv_name_has_dot)), (long, too_long)] {
         if let Some(first) = names.first() {
-            let message = format!("{first} {problem} (names with this problem: {})", names.len());
-            findings.warning(&["tags"], message, "rename the tag, its device or its segment, or leave it out of tags");
+            let message = msg!(pv_name_problem, first, problem, names.len());
+            findings.warning(&["tags"], message, msg!(rename_or_leave_out_tag));
         }
     }
     if is_empty {
-        findings.warning(&["tags"], "matches no tag".into(), "write it like [\"cryo/**\"], or leave the key out for all tags");
+        findings.warning(&["tags"], msg!(matches_no_tag), msg!(example_published_tags));
     }
 }

@@ -4,7 +4,7 @@
 
 use super::{Findings, INTERVAL_MAX, is_host_port, modbus};
 use crate::site::{DeviceSpec, DriverKind, Fencing, FencingLevel, OnLeaseLoss, Register, SiteSpec, Table, TakeoverTime};
-use crate::{LeaseTerms, Name};
+use crate::{LeaseTerms, Name, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -26,50 +26,42 @@ pub(super) fn check(findings: &mut Findings, device: &DeviceSpec) {
     check_watchdog(findings, device);
     check_dangerous_tags(findings, device);
     if device.on_lease_loss == OnLeaseLoss::Safe && device.tags.values().all(|tag| tag.safe.is_none() && tag.stop.is_none()) {
-        findings.error(
-            &["on_lease_loss"],
-            "no tag of the device has a safe value".into(),
-            "add safe = ... to its tags, or choose \"hold\"",
-        );
+        findings.error(&["on_lease_loss"], msg!(device_has_no_safe_value), msg!(add_safe_or_choose_hold));
     }
     if device.on_lease_loss == OnLeaseLoss::StopPolling && device.watchdog.is_none() {
-        let message = "the device has no watchdog that would notice".into();
-        findings.warning(&["on_lease_loss"], message, "declare its watchdog, or choose \"hold\" or \"safe\"");
+        let message = msg!(device_has_no_watchdog);
+        findings.warning(&["on_lease_loss"], message, msg!(declare_watchdog_or_choose_hold));
     }
 }
 
 fn check_lock(findings: &mut Findings, device: &DeviceSpec) {
     if !device.driver.is_line() {
-        let remedy = "use a fence register, a gate, \"single_connection\" or \"lease_only\"";
-        findings.error(&["fence"], format!("{} has no locks", device.driver.as_str()), remedy);
+        let remedy = msg!(use_another_fence);
+        findings.error(&["fence"], msg!(driver_has_no_locks, device.driver.as_str()), remedy);
     } else if device.line.lock.is_none() {
-        let remedy = "add line.lock = { take = \"SYST:LOCK:REQ?\", won = \"^1\" }";
-        findings.error(&["fence"], "nothing says how the lock is taken".into(), remedy);
+        let remedy = msg!(example_line_lock);
+        findings.error(&["fence"], msg!(lock_command_missing), remedy);
     }
 }
 
 fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Register) {
     if !device.driver.is_modbus() {
-        return findings.error(&["fence", "register"], format!("{} has no registers", device.driver.as_str()), "put a gate before it");
+        return findings.error(&["fence", "register"], msg!(driver_has_no_registers, device.driver.as_str()), msg!(add_gate));
     }
     if register.table != Table::Holding {
-        let message = format!("{register} cannot be written as two registers");
-        findings.error(&["fence", "register"], message, "use two holding registers, like \"holding:100\"");
+        let message = msg!(fence_not_writable, register);
+        findings.error(&["fence", "register"], message, msg!(example_fence_register));
         return;
     }
     let (from, to) = (u32::from(register.address), u32::from(register.address) + u32::from(FENCE_REGISTERS));
     if to > u32::from(u16::MAX) + 1 {
-        findings.error(
-            &["fence", "register"],
-            format!("{register} with {FENCE_REGISTERS} registers ends beyond 65535"),
-            "correct the address",
-        );
+        findings.error(&["fence", "register"], msg!(registers_end_too_late, register, FENCE_REGISTERS), msg!(correct_address));
     }
     for (name, tag, source) in modbus::registers(device).filter(|(_, _, source)| source.first.table == Table::Holding) {
         let (first, end) = modbus::span(tag, source);
         if first < to && from < end {
-            let message = format!("{register} takes {from} to {}, and {name} takes {first} to {}", to - 1, end - 1);
-            findings.error(&["fence", "register"], message, "give the fence two registers of its own");
+            let message = msg!(fence_overlaps_tag, register, from, to - 1, name, first, end - 1);
+            findings.error(&["fence", "register"], message, msg!(give_fence_two_registers_of_its_own));
         }
     }
 }
@@ -78,25 +70,24 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
 /// address of its own.
 fn check_gate(findings: &mut Findings, device: &DeviceSpec, address: &str) {
     if !is_host_port(address) {
-        findings.error(&["fence", "gate"], format!("{address:?} is not host:port"), "write it like \"10.1.0.9:7502\"");
+        findings.error(&["fence", "gate"], msg!(invalid_host_port, format!("{address:?}")), msg!(example_gate_address));
     } else if *address == device.address && (device.driver == DriverKind::ModbusTcp || device.driver.serves_many_segments()) {
-        let message = format!("{address} is the device itself");
-        findings.error(&["fence", "gate"], message, "name the gate's own address; address stays the device's");
+        let message = msg!(gate_is_device, address);
+        findings.error(&["fence", "gate"], message, msg!(name_gate_address));
     }
 }
 
 fn check_watchdog(findings: &mut Findings, device: &DeviceSpec) {
     let Some(watchdog) = device.watchdog else { return };
     if watchdog.is_zero() || watchdog > INTERVAL_MAX {
-        let message = format!("{watchdog:?} is not between 1ms and {INTERVAL_MAX:?}");
-        findings.error(&["watchdog"], message, "choose a time in that range, or leave it out if the device has none");
+        let message = msg!(not_between_1ms_and, watchdog, INTERVAL_MAX);
+        findings.error(&["watchdog"], message, msg!(choose_time_in_range_or_omit));
         return;
     }
     let takeover = TakeoverTime::for_device(device, &LeaseTerms::default(), ELECTION_DEFAULT);
     if watchdog < takeover.total() {
-        let message =
-            format!("{watchdog:?} is shorter than a takeover with default timing may take, so losing one node would trip it: {takeover}");
-        findings.warning(&["watchdog"], message, "give the device a longer one, or shorten poll and timeout");
+        let message = msg!(watchdog_too_short, watchdog, takeover);
+        findings.warning(&["watchdog"], message, msg!(lengthen_watchdog));
     }
 }
 
@@ -107,13 +98,12 @@ fn check_dangerous_tags(findings: &mut Findings, device: &DeviceSpec) {
     }
     let names = dangerous.join(", ");
     if device.fencing.level() == FencingLevel::F1 {
-        let message =
-            format!("{names}: dangerous, and protected by the lease alone; held after an unplanned takeover until an operator confirms");
-        findings.warning(&["fence"], message, "give the device a fence register or a gate, or be ready to say `labkeeper cluster confirm`");
+        let message = msg!(dangerous_without_fence, names);
+        findings.warning(&["fence"], message, msg!(add_fence_or_confirm));
     }
     if device.watchdog.is_none() {
-        let message = format!("{names}: dangerous, and the device stays as it is if the whole cluster is lost");
-        findings.warning(&["watchdog"], message, "switch the device's watchdog on and declare it");
+        let message = msg!(dangerous_without_watchdog, names);
+        findings.warning(&["watchdog"], message, msg!(enable_watchdog));
     }
 }
 
@@ -125,17 +115,17 @@ pub(super) fn check_shared(findings: &mut Findings, site: &SiteSpec) {
         let segment = device.driver.serves_many_segments().then_some(&device.segment);
         let (other, first) = *connections.entry((&device.address, segment)).or_insert((name, device));
         if connection_fencing(&first.fencing) != connection_fencing(&device.fencing) {
-            let message = format!("{} at the same address is declared as {}, and this as {}", other, first.fencing, device.fencing);
-            findings.error(&["devices", name.as_str(), "fence"], message, "they share one connection: declare the same for both");
+            let message = msg!(connection_fencing_differs, other, first.fencing, device.fencing);
+            findings.error(&["devices", name.as_str(), "fence"], message, msg!(declare_same_for_connection));
         }
         if let Fencing::Gate { address } = &device.fencing {
             let (other, first) = *gates.entry(address).or_insert((name, device));
             if first.address != device.address {
-                let message = format!("{address} is the gate of {other} at {}", first.address);
-                findings.error(&["devices", name.as_str(), "fence", "gate"], message, "a gate serves one address: run another one");
+                let message = msg!(gate_has_other_address, address, other, first.address);
+                findings.error(&["devices", name.as_str(), "fence", "gate"], message, msg!(gate_serves_one_address));
             } else if segment.is_some_and(|segment| *segment != first.segment) {
-                let message = format!("{address} is the gate of {other} in {}", first.segment);
-                findings.error(&["devices", name.as_str(), "fence", "gate"], message, "a gate serves one segment: run another one");
+                let message = msg!(gate_has_other_segment, address, other, first.segment);
+                findings.error(&["devices", name.as_str(), "fence", "gate"], message, msg!(gate_serves_one_segment));
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Collects the problems that validation finds, each with the path of its configuration key.
 
 use super::{Problem, Severity};
+use crate::{Message, msg};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -31,32 +32,32 @@ impl Findings {
         self.path.truncate(depth);
     }
 
-    fn add(&mut self, severity: Severity, keys: &[&str], message: String, remedy: &str) {
+    fn add(&mut self, severity: Severity, keys: &[&str], message: Message, remedy: Message) {
         let path = self.path.iter().cloned().chain(keys.iter().filter(|k| !k.is_empty()).map(|k| (*k).to_owned())).collect();
-        self.problems.push(Problem { severity, path, message, remedy: remedy.to_owned() });
+        self.problems.push(Problem { severity, path, message, remedy });
     }
 
     /// Adds an error about a key.
-    pub(super) fn error(&mut self, keys: &[&str], message: String, remedy: &str) {
+    pub(super) fn error(&mut self, keys: &[&str], message: Message, remedy: Message) {
         self.add(Severity::Error, keys, message, remedy);
     }
 
     /// Adds a warning about a key.
-    pub(super) fn warning(&mut self, keys: &[&str], message: String, remedy: &str) {
+    pub(super) fn warning(&mut self, keys: &[&str], message: Message, remedy: Message) {
         self.add(Severity::Warning, keys, message, remedy);
     }
 
     /// Checks the length of a text.
     pub(super) fn check_text_len(&mut self, key: &str, subkey: &str, text: &str) {
         if text.len() > TEXT_LEN_MAX {
-            self.error(&[key, subkey], format!("{} bytes are more than {TEXT_LEN_MAX}", text.len()), "shorten the text");
+            self.error(&[key, subkey], msg!(too_many_bytes, text.len(), TEXT_LEN_MAX), msg!(shorten_text));
         }
     }
 
     /// Checks that an optional duration is within `range`.
     pub(super) fn check_duration(&mut self, keys: &[&str], time: Option<Duration>, range: RangeInclusive<Duration>) {
         if let Some(time) = time.filter(|time| !range.contains(time)) {
-            self.error(keys, format!("{time:?} is not between {:?} and {:?}", range.start(), range.end()), "choose a time in that range");
+            self.error(keys, msg!(not_between, time, range.start(), range.end()), msg!(choose_time_in_range));
         }
     }
 
@@ -65,11 +66,11 @@ impl Findings {
     pub(super) fn check_access_keys(&mut self, (verb, has_access): (&str, bool), keys: &[(&str, bool)], example: &str) {
         match keys {
             [(key, false), ..] if has_access => {
-                self.error(&[key], format!("is missing, and the tag is {verb}"), &format!("add {key} = {example}, or correct access"));
+                self.error(&[key], msg!(missing_for_access, verb), msg!(add_key_or_correct_access, key, example));
             }
             _ => {
                 if let Some((key, _)) = keys.iter().find(|(_, is_given)| *is_given && !has_access) {
-                    self.error(&[key], format!("the tag is never {verb}"), "set access = \"rw\", or remove the key");
+                    self.error(&[key], msg!(key_without_access, verb), msg!(set_access_or_remove_key));
                 }
             }
         }
@@ -79,7 +80,7 @@ impl Findings {
     pub(super) fn check_unique<T: Ord + std::fmt::Display>(&mut self, key: &str, items: &[T]) {
         let mut seen = BTreeSet::new();
         if let Some(duplicate) = items.iter().find(|item| !seen.insert(*item)) {
-            self.error(&[key], format!("{duplicate} is named twice"), "name it once");
+            self.error(&[key], msg!(named_twice, duplicate.to_string()), msg!(name_it_once));
         }
     }
 }

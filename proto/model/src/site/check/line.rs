@@ -1,6 +1,7 @@
 //! Validates the commands for instruments with a line-based protocol. Patterns are validated by the code that compiles them.
 
 use super::Findings;
+use crate::msg;
 use crate::site::{DeviceSpec, LineSource, TagSpec};
 use std::time::Duration;
 
@@ -19,10 +20,10 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     findings.within(&["line"], |findings| {
         let lacks_end = options.receive_end.is_empty() && options.silence.is_none();
         if lacks_end || options.receive_end.len().max(options.send_end.len()) > END_LEN_MAX {
-            findings.error(&["ends"], format!("a terminator has 1 to {END_LEN_MAX} bytes"), "write it like \"\\r\\n\", in double quotes");
+            findings.error(&["ends"], msg!(invalid_terminator, END_LEN_MAX), msg!(example_terminator));
         }
         if options.silence.is_some() && !options.receive_end.is_empty() {
-            findings.error(&["silence"], "applies only to responses without a terminator".into(), "remove it, or set ends = \"\"");
+            findings.error(&["silence"], msg!(silence_with_terminator), msg!(remove_or_clear_ends));
         }
         findings.check_duration(&["silence"], options.silence, Duration::from_millis(1)..=device.timeout);
         findings.check_duration(&["pause"], Some(options.pause), Duration::ZERO..=PAUSE_MAX);
@@ -41,8 +42,8 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         if options.start.len() > START_MAX {
             findings.error(
                 &["start"],
-                format!("{} lines are more than {START_MAX}", options.start.len()),
-                "keep what each connection needs",
+                msg!(too_many_lines, options.start.len(), START_MAX),
+                msg!(keep_only_lines_that_each_connection_needs),
             );
         }
         for (key, line) in options.start.iter().map(|line| ("start", line)).chain(options.select.iter().map(|line| ("select", line))) {
@@ -78,31 +79,27 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     if let Some(status) = status {
         findings.check_text_len("status", "ok", &status.ok);
         if status.field == 0 {
-            findings.error(&["status", "field"], "fields are counted from 1".into(), "write 1 for the first");
+            findings.error(&["status", "field"], msg!(fields_are_counted_from_1), msg!(write_1_for_first));
         }
     }
     let has_label = *writes_label && write.as_ref().is_some_and(|line| line.contains("{label}"));
     if has_label && tag.labels.is_empty() {
-        findings.error(&["write"], "contains {label}, but the tag has no labels".into(), "add labels, or use {value}");
+        findings.error(&["write"], msg!(label_placeholder_without_labels), msg!(add_labels_or_use_value));
     }
     if tag.action.is_none() && !has_label && write.as_ref().is_some_and(|line| !line.contains("{value")) {
-        findings.error(&["write"], "says the same whatever is set".into(), "put {value} into it, or declare action = true");
+        findings.error(&["write"], msg!(write_has_no_value), msg!(add_value_placeholder));
     }
     let options = &device.line;
     let is_confirmed =
         reply.is_some() || options.reply.is_some() || options.errors.is_some() || options.identify.is_some() || options.enquiry;
     if write.is_some() && tag.action.is_none() && !is_confirmed && !tag.access.is_readable() && tag.verify.is_none() {
-        findings.error(
-            &["write"],
-            "nothing would confirm a setpoint".into(),
-            "read it back by ask or verify, or declare reply, errors or identify",
-        );
+        findings.error(&["write"], msg!(setpoint_unconfirmed), msg!(add_confirmation));
     }
     if *field == Some(0) {
-        findings.error(&["field"], "fields are counted from 1".into(), "write 1 for the first");
+        findings.error(&["field"], msg!(fields_are_counted_from_1), msg!(write_1_for_first));
     }
     if field.is_some() && parse.is_some() {
-        findings.error(&["parse"], "is one way to find the value, and field another".into(), "keep one of them");
+        findings.error(&["parse"], msg!(parse_with_field), msg!(keep_one_of_them));
     }
 }
 
@@ -112,8 +109,8 @@ fn check_line(findings: &mut Findings, device: &DeviceSpec, key: &str, line: &st
     findings.check_text_len(key, "", line);
     let end = &device.line.send_end;
     if line.is_empty() {
-        findings.error(&[key], "is empty".into(), "write the line as the manual has it");
+        findings.error(&[key], msg!(is_empty), msg!(write_line_as_in_device_manual));
     } else if !end.is_empty() && line.contains(end) {
-        findings.error(&[key], format!("has the terminator {end:?} in it"), "write one line; its end is added");
+        findings.error(&[key], msg!(contains_terminator, format!("{end:?}")), msg!(write_one_line));
     }
 }

@@ -2,6 +2,8 @@
 
 use super::driver::AGE_MAX;
 use super::{Findings, POLL_MIN};
+use crate::message::Argument;
+use crate::msg;
 use crate::site::{Alive, DeviceSpec, ValueType};
 
 pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
@@ -9,7 +11,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         let key = ["tags", name.as_str(), "max_age"];
         findings.check_duration(&key, tag.max_age, POLL_MIN..=AGE_MAX);
         if !tag.access.is_readable() || tag.array.is_some() || device.is_computed() {
-            findings.error(&key, "does not apply to a write-only tag, an array or a computed tag".into(), "remove it");
+            findings.error(&key, msg!(max_age_does_not_apply), msg!(remove_it));
         }
     }
     if let Some(alive) = &device.alive {
@@ -19,25 +21,25 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
 
 fn check_alive(findings: &mut Findings, device: &DeviceSpec, Alive { tag: name, equals, changes_within }: &Alive) {
     let Some(tag) = device.tags.get(name).filter(|tag| tag.access.is_readable() && !tag.on_request && tag.array.is_none()) else {
-        return findings.error(&["tag"], format!("the device has no polled or pushed tag {name}"), "name a flag, a state or a counter");
+        return findings.error(&["tag"], msg!(unknown_alive_tag, name), msg!(name_alive_tag));
     };
     if device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag == *name) {
-        findings.error(&["tag"], format!("{name} is the heartbeat, which the owner writes"), "name a tag that the device itself sets");
+        findings.error(&["tag"], msg!(alive_tag_is_heartbeat, name), msg!(name_tag_that_device_itself_sets));
     }
     findings.check_duration(&["changes_within"], *changes_within, POLL_MIN..=AGE_MAX);
     match (equals, changes_within) {
-        (Some(_), Some(_)) => findings.error(&[], "has both equals and changes_within".into(), "keep one of them"),
+        (Some(_), Some(_)) => findings.error(&[], msg!(equals_with_changes_within), msg!(keep_one_of_them)),
         (None, None) if tag.value_type != ValueType::Bool => {
-            let remedy = format!("write {{ tag = \"{name}\", equals = 1 }}, or use changes_within for a counter");
-            findings.error(&[], format!("{name} is not a bool"), &remedy);
+            let remedy = msg!(example_alive, name);
+            findings.error(&[], msg!(not_a_bool, name), remedy);
         }
         (Some(value), None) => {
             if let Err(error) = tag.coerce(value) {
-                findings.error(&["equals"], error.to_string(), "give a value that the tag can have");
+                findings.error(&["equals"], error.to_message(), msg!(give_possible_value));
             }
         }
         (None, Some(within)) if *within < device.poll_interval(tag).saturating_mul(2) => {
-            findings.error(&["changes_within"], format!("is shorter than two polls of {name}"), "lengthen it, or shorten the tag's poll");
+            findings.error(&["changes_within"], msg!(is_shorter_than_two_polls, name), msg!(lengthen_or_poll_faster));
         }
         (None, _) => {}
     }

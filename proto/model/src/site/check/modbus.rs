@@ -1,8 +1,8 @@
 //! Validates Modbus registers: those of one tag, of one device, and of devices that share a unit.
 
 use super::Findings;
-use crate::Name;
 use crate::site::{Bits, DeviceSpec, DriverKind, ModbusOptions, Register, RegisterSource, Table, TagSpec, ValueType, WordOrder};
+use crate::{Name, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     let options = &device.modbus;
     if device.driver == DriverKind::ModbusRtu && device.unit_id == 0 {
-        findings.error(&["unit_id"], "0 is a broadcast on a serial line, which has no answer".into(), "give the device's own, 1 to 247");
+        findings.error(&["unit_id"], msg!(unit_id_is_broadcast), msg!(give_unit_id));
     }
     if device.driver == DriverKind::ModbusRtu && options.loose_transaction {
-        findings.error(&["modbus", "loose"], "RTU has no transaction numbers".into(), "remove \"transaction\"");
+        findings.error(&["modbus", "loose"], msg!(rtu_has_no_transaction_numbers), msg!(remove_transaction));
     }
     for (key, given, range) in [
         ("registers_max", options.registers_max, 1..=ModbusOptions::REGISTERS_MAX),
@@ -24,8 +24,8 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         ("gap", options.gap, 0..=ModbusOptions::BITS_MAX),
     ] {
         if !range.contains(&given) {
-            let message = format!("{given} is not between {} and {}", range.start(), range.end());
-            findings.error(&["modbus", key], message, "choose a number in that range");
+            let message = msg!(not_between, given, range.start(), range.end());
+            findings.error(&["modbus", key], message, msg!(choose_number_in_that_range));
         }
     }
     for (key, time) in [("pause", options.pause), ("after_connect", Some(options.after_connect)), ("after_timeout", options.after_timeout)]
@@ -40,43 +40,31 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     let table = source.first.table;
     let register_count = source.stored_type(tag.value_type).cells();
     if table.is_bits() && tag.value_type != ValueType::Bool {
-        findings.error(
-            &["type"],
-            format!("a {} is one bit and cannot hold {}", table.as_str(), tag.value_type),
-            "use type = \"bool\", or an input or holding register",
-        );
+        findings.error(&["type"], msg!(bit_table_needs_bool, table.as_str(), tag.value_type), msg!(use_bool_or_register));
     }
     if register_count == 0 {
-        findings.error(&["type"], format!("{} holds nothing", tag.value_type), "use string(1) to string(250)");
+        findings.error(&["type"], msg!(type_is_empty, tag.value_type), msg!(use_valid_string_length));
     }
     if source.first.address.checked_add(register_count.saturating_sub(1)).is_none() {
-        findings.error(
-            &["register"],
-            format!("{} with {register_count} registers ends beyond 65535", source.first),
-            "correct the address or the type",
-        );
+        findings.error(&["register"], msg!(registers_end_too_late, source.first, register_count), msg!(correct_address_or_type));
     }
     if tag.access.is_writable() && !table.is_writable() {
         let writable = if table == Table::Discrete { "coil" } else { "holding" };
-        findings.error(
-            &["access"],
-            format!("the {} table cannot be written", table.as_str()),
-            &format!("use a {writable} register, or access = \"r\""),
-        );
+        findings.error(&["access"], msg!(table_not_writable, table.as_str()), msg!(use_writable_table, writable));
     }
     if register_count > device.modbus.registers_max && device.modbus.registers_max > 0 {
-        let message = format!("it takes {register_count} registers, and the device gives {} at once", device.modbus.registers_max);
-        findings.error(&["type"], message, "declare it in parts, or correct registers_max");
+        let message = msg!(too_many_registers, register_count, device.modbus.registers_max);
+        findings.error(&["type"], message, msg!(split_or_correct_registers_max));
     }
     if table.is_bits() && source.byte_order != WordOrder::Big {
-        findings.error(&["byte_order"], format!("a {} has no bytes", table.as_str()), "remove byte_order");
+        findings.error(&["byte_order"], msg!(table_has_no_bytes, table.as_str()), msg!(remove_byte_order));
     }
     if source.read_modify_write && !(source.bits.is_some() && tag.access.is_writable()) {
-        findings.error(&["read_modify_write"], "the tag writes no bits of a register".into(), "remove read_modify_write");
+        findings.error(&["read_modify_write"], msg!(tag_writes_no_bits_of_register), msg!(remove_read_modify_write));
     }
     for (key, is_set) in [("trim", source.trim), ("encoding", source.is_latin1)] {
         if is_set && !matches!(tag.value_type, ValueType::Text(_)) {
-            findings.error(&[key], "applies only to strings".into(), "remove it");
+            findings.error(&[key], msg!(applies_only_to_strings), msg!(remove_it));
         }
     }
     if let Some(bits) = source.bits {
@@ -97,13 +85,13 @@ const fn bit_width(of: ValueType) -> Option<u16> {
 
 fn check_bits(findings: &mut Findings, tag: &TagSpec, table: Table, Bits { first, count, of }: Bits) {
     if table.is_bits() {
-        return findings.error(&["register"], format!("a {} is one bit already", table.as_str()), "give its address alone");
+        return findings.error(&["register"], msg!(table_is_one_bit, table.as_str()), msg!(give_only_its_address));
     }
     match bit_width(of) {
-        None => findings.error(&["of"], format!("a {of} has no bits to name"), "name a whole or a real number, like \"u32\""),
+        None => findings.error(&["of"], msg!(type_has_no_bits, of), msg!(name_number_type)),
         Some(width) if count == 0 || u16::from(first) + u16::from(count) > width => {
-            let remedy = "count from 0, or say what they are bits of, like of = \"u32\"";
-            findings.error(&["register"], format!("a {of} has the bits 0 to {}", width - 1), remedy);
+            let remedy = msg!(count_bits_from_zero);
+            findings.error(&["register"], msg!(bit_out_of_range, of, width - 1), remedy);
         }
         Some(_) => {}
     }
@@ -113,11 +101,11 @@ fn check_bits(findings: &mut Findings, tag: &TagSpec, table: Table, Bits { first
         _ => 0,
     };
     if u16::from(count) > capacity {
-        let remedy = "use bool for one bit, and u16, u32 or u64 for several";
-        findings.error(&["type"], format!("{count} bit(s) are no {}", tag.value_type), remedy);
+        let remedy = msg!(use_bool_or_unsigned);
+        findings.error(&["type"], msg!(bits_do_not_fit_type, count, tag.value_type), remedy);
     }
     if tag.access.is_writable() && of != ValueType::U16 {
-        findings.error(&["access"], format!("bits of a {of} cannot be written"), "name the bit within its own register, without of");
+        findings.error(&["access"], msg!(bits_not_writable, of), msg!(name_bit_within_its_own_register));
     }
 }
 
@@ -126,15 +114,15 @@ fn check_exponent(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, s
     let at = u32::from(exponent.address);
     let request_len = to.max(at + 1) - from.min(at);
     if exponent.table != source.first.table || (from..to).contains(&at) || request_len > device.modbus.registers_max.into() {
-        let message = format!("{exponent} is not beside {} in one request of {} registers", source.first, device.modbus.registers_max);
-        findings.error(&["scale", "exponent"], message, "name another register of the same table, near the value");
+        let message = msg!(exponent_too_far, exponent, source.first, device.modbus.registers_max);
+        findings.error(&["scale", "exponent"], message, msg!(name_nearby_register));
     }
     if tag.scale != 1.0 {
-        findings.error(&["scale"], "there is a number and an exponent".into(), "keep one of them");
+        findings.error(&["scale"], msg!(scale_has_both_factor_and_exponent), msg!(keep_one_of_them));
     }
     if tag.access.is_writable() {
-        let message = "the device could move the decimal point while a value is on its way".into();
-        findings.error(&["access"], message, "write it through a second tag with a fixed scale");
+        let message = msg!(exponent_on_writable_tag);
+        findings.error(&["access"], message, msg!(write_through_fixed_scale));
     }
 }
 
@@ -167,13 +155,13 @@ fn check_overlaps(findings: &mut Findings, device: &DeviceSpec) {
         match farthest.filter(|(other_table, _, end, _)| *other_table == table && from < *end) {
             Some((_, other_from, other_to, other)) if other_from == from && other_to == to => {
                 if [name, other].iter().all(|name| device.tags.get(name.as_str()).is_some_and(|tag| tag.access.is_writable())) {
-                    let message = format!("{}:{from} is also written by {other}", table.as_str());
-                    findings.error(&["tags", name.as_str(), "register"], message, "let one tag write it and make the other read-only");
+                    let message = msg!(register_written_twice, table.as_str(), from, other);
+                    findings.error(&["tags", name.as_str(), "register"], message, msg!(let_one_tag_write));
                 }
             }
             Some((_, other_from, other_to, other)) => {
-                let message = format!("{}:{from} overlaps {other}, which takes {other_from} to {}", table.as_str(), other_to - 1);
-                findings.error(&["tags", name.as_str(), "register"], message, "correct the address or the type of one of them");
+                let message = msg!(register_overlaps, table.as_str(), from, other, other_from, other_to - 1);
+                findings.error(&["tags", name.as_str(), "register"], message, msg!(correct_one_overlapping_tag));
                 farthest = farthest.filter(|(_, _, end, _)| *end >= to).or(Some(span));
             }
             None => farthest = Some(span),
@@ -206,8 +194,8 @@ pub(super) fn check_writers(findings: &mut Findings, unit: &[(&Name, &DeviceSpec
                     continue;
                 };
                 if other.device != device || other.mask.or(mask).is_some() {
-                    let message = format!("{}:{address} is also written by {}/{}", table.as_str(), other.device, other.tag);
-                    let remedy = "let one tag write it, or correct register, base, unit_id or address";
+                    let message = msg!(register_written_by_other_device, table.as_str(), address, other.device, other.tag);
+                    let remedy = msg!(let_one_device_write);
                     findings.error(&["devices", device.as_str(), "tags", name.as_str(), "register"], message, remedy);
                 }
                 break;

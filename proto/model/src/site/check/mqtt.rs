@@ -1,6 +1,7 @@
 //! Validates MQTT topics and brokers. It does not check that a broker is reachable.
 
 use super::{Findings, is_host_port, sink};
+use crate::msg;
 use crate::site::{BrokerLogin, DeviceSpec, MqttSource, SiteSpec, TagSpec, Takeover};
 use std::collections::BTreeMap;
 
@@ -34,31 +35,31 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         let Some(pointer) = pointer else { continue };
         findings.check_text_len(key, "", pointer);
         if !pointer.starts_with('/') {
-            findings.error(&[key], format!("{pointer:?} is no JSON pointer"), "write it like \"/wind/0/speed\"");
+            findings.error(&[key], msg!(invalid_json_pointer, format!("{pointer:?}")), msg!(example_mqtt_pointer));
         }
     }
     let payload = payload.as_deref().unwrap_or("{value}");
     findings.check_text_len("payload", "", payload);
     if tag.action.is_none() && !payload.contains("{value}") && !payload.contains("{label}") {
-        findings.error(&["payload"], "says the same whatever is set".into(), "put {value} into it, or declare action = true");
+        findings.error(&["payload"], msg!(write_has_no_value), msg!(add_value_placeholder));
     }
     if payload.contains("{label}") && tag.labels.is_empty() {
-        findings.error(&["payload"], "the tag has no labels".into(), "declare labels, or write {value}");
+        findings.error(&["payload"], msg!(tag_has_no_labels), msg!(declare_labels_or_write_value));
     }
     if reply.is_some() && !payload.contains("{id}") {
-        findings.error(&["reply"], "the device is not told the id that it is to repeat".into(), "put {id} into payload");
+        findings.error(&["reply"], msg!(payload_has_no_id), msg!(put_id_into_payload));
     }
     let is_read_back = tag.action.is_none() && (tag.access.is_readable() || tag.verify.is_some());
     if tag.access.is_writable() && reply.is_none() && !is_read_back {
-        let message = "only the broker would confirm a command, never the device".into();
-        findings.error(&["publish"], message, "add reply = { topic = \"...\" }; a setpoint may be read back instead, by topic or verify");
+        let message = msg!(only_broker_would_confirm_command);
+        findings.error(&["publish"], message, msg!(add_mqtt_reply));
     }
     if tag.takeover != Takeover::default() && time.is_none() {
-        let message = "a new owner has at most a retained message of unknown age, and decides nothing by that".into();
-        findings.error(&["takeover"], message, "let the device retain its state with a `time`, or remove takeover");
+        let message = msg!(takeover_needs_time);
+        findings.error(&["takeover"], message, msg!(retain_time_or_remove_takeover));
     }
     if tag.poll.is_some() {
-        findings.error(&["poll"], "a topic is not asked, it tells".into(), "remove poll; max_age of the device says when a value is stale");
+        findings.error(&["poll"], msg!(topic_cannot_be_polled), msg!(remove_poll));
     }
 }
 
@@ -79,26 +80,30 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
         let payload = source.payload.as_deref().unwrap_or("{value}").replace("{unit}", &site.devices[device].unit_id.to_string());
         if let Some((other, other_tag)) = source.publish.as_ref().and_then(|topic| commands.insert((broker, topic, payload), (device, tag)))
         {
-            let message = format!("{other}/{other_tag} sends the same commands, past this tag's limits and interlocks");
-            findings.error(&["devices", device.as_str(), "tags", tag.as_str(), "publish"], message, "give each its own topic, or keep one");
+            let message = msg!(duplicate_mqtt_command, other, other_tag);
+            findings.error(&["devices", device.as_str(), "tags", tag.as_str(), "publish"], message, msg!(give_each_its_own_topic));
         }
         if let Some((other, listener)) = source.publish.as_ref().and_then(|topic| subscribers.get(&(broker, topic))) {
-            let message = format!("{other}/{listener} listens there, and would take our own command for the device's word");
-            findings.error(&["devices", device.as_str(), "tags", tag.as_str(), "publish"], message, "give commands a topic of their own");
+            let message = msg!(command_topic_is_subscribed, other, listener);
+            findings.error(
+                &["devices", device.as_str(), "tags", tag.as_str(), "publish"],
+                message,
+                msg!(publish_commands_on_separate_topic),
+            );
         }
     }
     let mut prefixes = BTreeMap::new();
     for (name, publish) in site.publish.iter().filter(|(_, publish)| publish.epics.is_none()) {
         findings.within(&["publish", name.as_str()], |findings| {
             if !is_host_port(&publish.mqtt) || publish.mqtt.contains(['/', '@']) {
-                findings.error(&["mqtt"], format!("{:?} is not host:port", publish.mqtt), "write it like \"broker.lab:1883\"");
+                findings.error(&["mqtt"], msg!(invalid_host_port, format!("{:?}", publish.mqtt)), msg!(example_broker));
             }
             check_topic(findings, "prefix", &publish.prefix);
             if publish.prefix.starts_with('$') || publish.prefix.ends_with('/') {
-                findings.error(&["prefix"], format!("{:?} begins with $ or ends in /", publish.prefix), "write it like \"lab/values\"");
+                findings.error(&["prefix"], msg!(invalid_topic_prefix, format!("{:?}", publish.prefix)), msg!(example_topic_prefix));
             }
             if let Some(other) = prefixes.insert((&publish.mqtt, &publish.prefix), name) {
-                findings.error(&["prefix"], format!("{other} publishes there, too"), "give each a prefix of its own");
+                findings.error(&["prefix"], msg!(duplicate_topic_prefix, other), msg!(give_each_own_topic_prefix));
             }
             check_login(findings, &publish.login);
             sink::check_globs(findings, &publish.tags);
@@ -109,16 +114,16 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
 fn check_topic(findings: &mut Findings, key: &str, topic: &str) {
     findings.check_text_len(key, "", topic);
     if topic.is_empty() || topic.contains(|c: char| c == '+' || c == '#' || c.is_control()) {
-        findings.error(&[key], format!("{topic:?} is not one topic"), "write it out, without + and #");
+        findings.error(&[key], msg!(not_a_single_topic, format!("{topic:?}")), msg!(write_topic_without_wildcards));
     }
 }
 
 fn check_login(findings: &mut Findings, login: &BrokerLogin) {
     if login.password.is_some() && login.user.is_none() {
-        findings.error(&["password"], "is there without a user".into(), "add user, or leave the key out");
+        findings.error(&["password"], msg!(password_without_user), msg!(add_user_or_leave_out));
     }
     findings.check_text_len("user", "", login.user.as_deref().unwrap_or_default());
     if login.user.as_ref().is_some_and(|user| user.is_empty() || user.contains(char::is_control)) {
-        findings.error(&["user"], "is no name".into(), "name who logs in, or leave the key out");
+        findings.error(&["user"], msg!(invalid_user_name), msg!(give_user_name));
     }
 }

@@ -1,6 +1,7 @@
 //! Validates notification routes and the mail server. It does not check that a server is reachable.
 
 use super::{Findings, is_host_port};
+use crate::msg;
 use crate::site::secret::REDACTION_MARK;
 use crate::site::{HeaderSource, MailSpec, RouteSpec, SiteSpec, Template, Webhook};
 use std::collections::BTreeSet;
@@ -25,57 +26,53 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
 
 fn check_mail(findings: &mut Findings, mail: &MailSpec) {
     if !is_host_port(&mail.server) {
-        findings.error(&["server"], format!("{:?} is not host:port", mail.server), "write it like \"mail.example.org:587\"");
+        findings.error(&["server"], msg!(invalid_host_port, format!("{:?}", mail.server)), msg!(example_mail_server));
     }
     if !is_email_address(&mail.from) {
-        findings.error(&["from"], format!("{:?} is no address", mail.from), "write it like \"lab@example.org\"");
+        findings.error(&["from"], msg!(invalid_email_address, format!("{:?}", mail.from)), msg!(example_sender));
     }
     if mail.password.is_some() && mail.user.is_none() {
-        findings.error(&["password"], "is there without a user".into(), "add user, or leave the key out");
+        findings.error(&["password"], msg!(password_without_user), msg!(add_user_or_leave_out));
     }
     if let Some(user) = &mail.user {
         findings.check_text_len("user", "", user);
         if user.is_empty() || user.contains(char::is_control) {
-            findings.error(&["user"], format!("{user:?} is nobody who could log in"), "write whom the mail server knows, or leave it out");
+            findings.error(&["user"], msg!(invalid_mail_user, format!("{user:?}")), msg!(give_mail_user));
         }
         if !mail.tls {
-            findings.error(
-                &["tls"],
-                "is false, and the user's password would go in the clear".into(),
-                "remove tls = false, or remove user",
-            );
+            findings.error(&["tls"], msg!(password_without_tls), msg!(enable_tls_or_remove_user));
         }
     }
 }
 
 fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
     if route.webhook.is_none() && route.email.is_empty() {
-        findings.error(&["webhook"], "is missing, and so is email".into(), "say who is told");
+        findings.error(&["webhook"], msg!(route_has_no_recipient), msg!(add_recipient));
     }
     if let Some(Webhook::Url(url)) = &route.webhook {
         findings.check_text_len("webhook", "", url);
         if url.ends_with(REDACTION_MARK) {
-            findings.error(&["webhook"], "is cut short, as it is shown to those who may not configure".into(), "write the whole URL");
+            findings.error(&["webhook"], msg!(webhook_is_redacted), msg!(write_whole_url));
         } else if !is_url(url) {
-            findings.error(&["webhook"], format!("{url:?} is no URL"), "write it like \"https://pager.example.org/lab\"");
+            findings.error(&["webhook"], msg!(invalid_url, format!("{url:?}")), msg!(example_webhook));
         }
     }
     check_webhook_options(findings, route);
     if let Some(address) = route.email.iter().find(|address| !is_email_address(address)) {
-        findings.error(&["email"], format!("{address:?} is no address"), "write it like \"ann@example.org\"");
+        findings.error(&["email"], msg!(invalid_email_address, format!("{address:?}")), msg!(example_recipient));
     }
     if !route.email.is_empty() && site.mail.is_none() {
-        findings.error(&["email"], "there is no mail server".into(), "add a table [mail] with server and from");
+        findings.error(&["email"], msg!(there_is_no_mail_server), msg!(add_mail_table));
     }
     findings.check_unique("email", &route.email);
     findings.check_unique("segments", &route.segments);
     for segment in route.segments.iter().filter(|segment| !site.segments.contains_key(segment.as_str())) {
-        findings.error(&["segments"], format!("there is no segment {:?}", segment.as_str()), "name segments of the site");
+        findings.error(&["segments"], msg!(unknown_segment, format!("{:?}", segment.as_str())), msg!(name_segments_of_site));
     }
     if let Some((from, until)) = route.hours.filter(|(from, until)| from == until || *from >= MINUTES_PER_DAY || *until >= MINUTES_PER_DAY)
     {
-        let message = format!("from minute {from} to minute {until} is no part of a day");
-        findings.error(&["hours"], message, "write them in UTC like \"18:00-08:00\", or leave them out for always");
+        let message = msg!(invalid_hours, from, until);
+        findings.error(&["hours"], message, msg!(example_hours));
     }
 }
 
@@ -84,14 +81,14 @@ fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
     if let Some(template) = &route.template {
         findings.check_text_len("template", "", template);
         if let Err(reason) = Template::parse(template) {
-            findings.error(&["template"], reason, "write the JSON that the service takes, like '{\"text\": \"{text}\"}'");
+            findings.error(&["template"], reason, msg!(example_template));
         }
     }
     check_headers(findings, route);
     if let Some(success) = &route.success {
         findings.check_text_len("success", "", success);
         if success.is_empty() {
-            findings.error(&["success"], "is empty".into(), "write the body of a successful response, or leave the key out");
+            findings.error(&["success"], msg!(is_empty), msg!(write_success_body));
         }
     }
     for (key, is_set) in [
@@ -101,7 +98,7 @@ fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
         ("success", route.success.is_some()),
     ] {
         if is_set && route.webhook.is_none() {
-            findings.error(&[key], "is for a webhook, and the route has none".into(), "remove it, or add the webhook");
+            findings.error(&[key], msg!(needs_webhook), msg!(remove_or_add_webhook));
         }
     }
 }
@@ -109,23 +106,23 @@ fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
 /// Validates a route's headers. No message quotes a value, because it may be a credential.
 fn check_headers(findings: &mut Findings, route: &RouteSpec) {
     if route.headers.len() > HEADERS_MAX {
-        findings.error(&["headers"], format!("has more than {HEADERS_MAX} headers"), "remove some");
+        findings.error(&["headers"], msg!(too_many_headers, HEADERS_MAX), msg!(remove_some_headers));
     }
     let mut seen = BTreeSet::new();
     for (name, source) in &route.headers {
         let lowercase = name.to_ascii_lowercase();
         findings.check_text_len("headers", "", name);
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-            findings.error(&["headers"], format!("{name:?} is not a header name"), "write it like \"X-Api-Key\"");
+            findings.error(&["headers"], msg!(invalid_header_name, format!("{name:?}")), msg!(example_header));
         } else if RESERVED_HEADERS.contains(&lowercase.as_str()) {
-            findings.error(&["headers"], format!("{name} is set by Labkeeper"), "remove this header");
+            findings.error(&["headers"], msg!(reserved_header, name), msg!(remove_this_header));
         } else if !seen.insert(lowercase) {
-            findings.error(&["headers"], format!("{name} appears twice, in different letter case"), "remove one of them");
+            findings.error(&["headers"], msg!(duplicate_header, name), msg!(remove_one_of_them));
         }
         let HeaderSource::Text(text) = source else { continue };
         findings.check_text_len("headers", "", text);
         if !text.chars().all(|c| c.is_ascii_graphic() || c == ' ') {
-            findings.error(&["headers"], format!("the value of {name:?} is not printable ASCII"), "write the whole value on one line");
+            findings.error(&["headers"], msg!(header_value_not_ascii, format!("{name:?}")), msg!(write_whole_value_on_one_line));
         }
     }
 }

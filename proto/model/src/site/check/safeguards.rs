@@ -2,7 +2,7 @@
 
 use super::Findings;
 use crate::site::{ActionSpec, DriverKind, Fencing, InterlockSpec, SiteSpec, TagSpec};
-use crate::{Name, TagPath};
+use crate::{Name, TagPath, msg};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -35,41 +35,41 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, has_stops: bool) {
 
 fn check_group(findings: &mut Findings, site: &SiteSpec, devices: &[Name]) {
     if devices.is_empty() {
-        findings.error(&["devices"], "the group is empty".into(), "name its devices, or remove it");
+        findings.error(&["devices"], msg!(group_is_empty), msg!(name_devices_or_remove));
     }
     findings.check_unique("devices", devices);
     for device in devices.iter().filter(|device| !site.devices.contains_key(device.as_str())) {
-        findings.error(&["devices"], format!("there is no device {:?}", device.as_str()), "name devices of the site");
+        findings.error(&["devices"], msg!(unknown_group_device, format!("{:?}", device.as_str())), msg!(name_devices_of_site));
     }
 }
 
 fn check_interlock(findings: &mut Findings, site: &SiteSpec, interlock: &InterlockSpec, has_stops: bool) {
     findings.check_text_len("description", "", &interlock.description);
     if interlock.tags.is_empty() {
-        findings.error(&["tags"], "it guards nothing".into(), "name the tags that it guards");
+        findings.error(&["tags"], msg!(interlock_guards_no_tags), msg!(name_tags_that_it_guards));
     }
     findings.check_unique("tags", &interlock.tags);
     let segments: BTreeSet<&str> = interlock.tags.iter().map(TagPath::segment).collect();
     if segments.len() > 1 {
         let names = segments.into_iter().collect::<Vec<_>>().join(", ");
-        findings.error(&["tags"], format!("they are in several segments: {names}"), "declare an interlock for each segment");
+        findings.error(&["tags"], msg!(tags_in_several_segments, names), msg!(declare_interlock_for_each_segment));
     }
     for path in &interlock.tags {
         match site.tag(path) {
-            None => findings.error(&["tags"], format!("the site has no tag {path}"), "name tags of the site"),
+            None => findings.error(&["tags"], msg!(unknown_tag, path), msg!(name_site_tags)),
             Some((_, tag)) if !tag.access.is_writable() => {
-                findings.error(&["tags"], format!("{path} is never written"), "guard the tags that drive something");
+                findings.error(&["tags"], msg!(guarded_tag_not_writable, path), msg!(list_only_writable_tags));
             }
             Some(_) if has_stops && site.stop_action(path).is_some() => {}
             Some((_, tag)) if interlock.stage.forces_safe() && tag.safe.is_none() && tag.action.is_none() => {
-                let message = format!("{path} has no safe value to be forced to");
-                findings.error(&["tags"], message, "declare safe = ... for the tag, or use stage = \"permit\"");
+                let message = msg!(guarded_tag_has_no_safe_value, path);
+                findings.error(&["tags"], message, msg!(declare_safe_or_use_permit));
             }
             Some(_) => {}
         }
     }
     if interlock.max_age.is_zero() || interlock.max_age > AGE_MAX {
-        findings.error(&["max_age"], format!("{:?} is not between 1ms and {AGE_MAX:?}", interlock.max_age), "choose a time in that range");
+        findings.error(&["max_age"], msg!(not_between_1ms_and, interlock.max_age, AGE_MAX), msg!(choose_time_in_range));
     }
 }
 
@@ -78,44 +78,44 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
     let has_commands = tag.access.is_writable();
     if let Some(action) = &tag.action {
         if !has_commands {
-            findings.error(&["action"], "the tag is never written".into(), "set access = \"w\"");
+            findings.error(&["action"], msg!(tag_is_never_written), msg!(set_write_access));
         }
         if tag.verify.is_some() || tag.ramp_per_s.is_some() {
-            findings.error(&["action"], "an action has no value to verify or to approach".into(), "remove verify and ramp");
+            findings.error(&["action"], msg!(action_with_verify_or_ramp), msg!(remove_verify_and_ramp));
         }
         let is_counter = |probe: &Name| {
             let counter = device.tags.get(probe.as_str()).filter(|spec| !std::ptr::eq(*spec, tag));
             counter.is_some_and(|spec| spec.access.is_readable() && spec.value_type.is_integer() && spec.is_unscaled())
         };
         if let Some(probe) = action.probe.as_ref().filter(|probe| !is_counter(probe)) {
-            let message = format!("the device has no tag {:?} that is read and counts", probe.as_str());
-            findings.error(&["action", "probe"], message, "name another tag of the device, a whole number without scale");
+            let message = msg!(invalid_probe, format!("{:?}", probe.as_str()));
+            findings.error(&["action", "probe"], message, msg!(name_probe_tag));
         }
         if action.within.is_some() && action.probe.is_none() {
-            findings.error(&["action", "within"], "the action has no probe".into(), "add probe, or remove within");
+            findings.error(&["action", "within"], msg!(action_has_no_probe), msg!(add_probe_or_remove_within));
         }
         if let Some(within) = action.within.filter(|within| *within > WITHIN_MAX) {
-            findings.error(&["action", "within"], format!("{within:?} is longer than {WITHIN_MAX:?}"), "choose a shorter time");
+            findings.error(&["action", "within"], msg!(longer_than, within, WITHIN_MAX), msg!(choose_shorter_time));
         }
         check_method(findings, device, tag, action);
     }
     if tag.two_person && tag.select.is_none() {
-        findings.error(&["two_person"], "the second person countersigns a selection, and the tag has none".into(), "add select = \"2m\"");
+        findings.error(&["two_person"], msg!(two_person_needs_select), msg!(add_select_2m));
     }
     if let Some(select) = tag.select {
         if !has_commands {
-            findings.error(&["select"], "the tag is never written".into(), "remove select");
+            findings.error(&["select"], msg!(tag_is_never_written), msg!(remove_select));
         }
         if select.is_zero() || select > SELECT_MAX {
-            findings.error(&["select"], format!("{select:?} is not between 1ms and {SELECT_MAX:?}"), "choose a time in that range");
+            findings.error(&["select"], msg!(not_between_1ms_and, select, SELECT_MAX), msg!(choose_time_in_range));
         }
     }
     if let Some(ramp) = tag.ramp_per_s {
         if !has_commands || !tag.value_type.is_number() {
-            findings.error(&["ramp"], "only numbers that are written can be approached".into(), "remove ramp");
+            findings.error(&["ramp"], msg!(ramp_needs_number), msg!(remove_ramp));
         }
         if !(ramp.is_finite() && ramp > 0.0) {
-            findings.error(&["ramp"], format!("{ramp} is no rate"), "give units per second above zero");
+            findings.error(&["ramp"], msg!(invalid_rate, ramp), msg!(give_units_per_second_above_zero));
         }
     }
 }
@@ -125,19 +125,19 @@ fn check_method(findings: &mut Findings, device: &super::DeviceSpec, tag: &TagSp
     let is_server_method = tag.source.variable().is_some_and(|source| source.method.is_some());
     if findings.allows_method_timeouts && is_server_method && action.parameters.is_empty() {
         if action.timeout.is_some() && matches!(device.fencing, Fencing::Gate { .. }) {
-            let message = "a method with a timeout needs a second connection, and a gate allows only one".into();
-            findings.error(&["action", "timeout"], message, "raise the device's timeout instead");
+            let message = msg!(method_timeout_with_gate);
+            findings.error(&["action", "timeout"], message, msg!(raise_device_timeout_instead));
         }
     } else if device.driver != DriverKind::Python && (action.timeout.is_some() || !action.parameters.is_empty()) {
-        findings.error(&["action"], "only the actions of Python drivers have a timeout or parameters".into(), "remove these keys");
+        findings.error(&["action"], msg!(timeout_needs_python), msg!(remove_these_keys));
     }
     if let Some(timeout) = action.timeout.filter(|timeout| timeout.is_zero() || *timeout > ACTION_TIMEOUT_MAX) {
-        findings.error(&["action", "timeout"], format!("{timeout:?} is not between 1ms and 24h"), "choose a time in that range");
+        findings.error(&["action", "timeout"], msg!(not_between_1ms_and_24h, timeout), msg!(choose_time_in_range));
     }
     let valid: BTreeSet<&String> = action.parameters.iter().filter(|name| (1..=PARAMETERS_MAX).contains(&name.len())).collect();
     if valid.len() != action.parameters.len() || valid.len() > PARAMETERS_MAX {
-        let message = format!("an action has at most {PARAMETERS_MAX} parameters, with distinct names of 1 to {PARAMETERS_MAX} bytes");
-        findings.error(&["action", "parameters"], message, "generate the tags with `labkeeper driver tags`");
+        let message = msg!(invalid_parameters, PARAMETERS_MAX);
+        findings.error(&["action", "parameters"], message, msg!(regenerate_tags));
     }
 }
 

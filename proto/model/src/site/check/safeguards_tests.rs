@@ -42,7 +42,7 @@ fn interlock_needs_writable_tags_in_one_segment() {
     assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &[HEATER])), NO_ERRORS);
     assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &[])), ["tags"]);
     assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &["cryo/chiller-1/missing"])), ["tags"]);
-    assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &["cryo/chiller-1/t"])), ["tags"], "never written");
+    assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &["cryo/chiller-1/t"])), ["tags"], "not writable");
     assert_eq!(interlock_errors(None, interlock(InterlockStage::Permit, &[HEATER, HEATER])), ["tags"], "named twice");
     let mut two_segments = site();
     let mut device = two_segments.devices["chiller-1"].clone();

@@ -1,32 +1,32 @@
 //! Validates history sinks. It does not check that a server is reachable.
 
 use super::Findings;
-use crate::Selector;
 use crate::site::{SinkSpec, SiteSpec};
+use crate::{Message, Selector, joined, msg};
 use std::collections::BTreeSet;
 
 const POSTGRES: ServerKind = ServerKind {
     key: "postgres",
     schemes: ["postgresql://", "postgres://"],
-    invalid_url: "no database",
-    example: "write it like \"postgresql://lab@db.example.org/history\"",
-    password_remedy: "add password = { secret = \"NAME\" }, or write it into the file that postgres_password_file of each node.toml names",
+    invalid_url: |url| msg!(not_a_postgres_url, url),
+    example: || msg!(example_postgres),
+    password_remedy: || msg!(add_postgres_password),
 };
 const NATS: ServerKind = ServerKind {
     key: "nats",
     schemes: ["nats://", "tls://"],
-    invalid_url: "no NATS server",
-    example: "write it like \"nats://lab@nats.example.org\"",
-    password_remedy: "add password = { secret = \"NAME\" }, or write it into the file that nats_password_file of each node.toml names",
+    invalid_url: |url| msg!(not_a_nats_url, url),
+    example: || msg!(example_nats),
+    password_remedy: || msg!(add_nats_password),
 };
 
 /// The URL schemes and error texts for one kind of server.
 struct ServerKind {
     key: &'static str,
     schemes: [&'static str; 2],
-    invalid_url: &'static str,
-    example: &'static str,
-    password_remedy: &'static str,
+    invalid_url: fn(String) -> Message,
+    example: fn() -> Message,
+    password_remedy: fn() -> Message,
 }
 
 /// Validates all sinks.
@@ -37,7 +37,7 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
             check_sink(f, name.as_str(), sink);
             let stream = (&sink.nats, sink.stream(name.as_str()));
             if !sink.nats.is_empty() && streams.contains(&stream) {
-                f.error(&["stream"], format!("another sink writes to {}, too", stream.1), "give each a stream of its own");
+                f.error(&["stream"], msg!(duplicate_stream, stream.1), msg!(give_each_stream_of_its_own));
             }
             streams.insert(stream);
         });
@@ -47,15 +47,15 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
 fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
     match (sink.postgres.is_empty(), sink.nats.is_empty()) {
         (true, true) => {
-            let remedy = "add postgres = \"postgresql://lab@db.example.org/history\", or nats = \"nats://lab@nats.example.org\"";
-            findings.error(&[], "does not say where to".into(), remedy);
+            let remedy = msg!(add_sink_destination);
+            findings.error(&[], msg!(has_no_destination), remedy);
         }
-        (false, false) => findings.error(&["nats"], "is there beside postgres".into(), "declare a sink for each"),
+        (false, false) => findings.error(&["nats"], msg!(nats_with_postgres), msg!(declare_sink_for_each)),
         (false, true) => {
             check_url(findings, &POSTGRES, &sink.postgres);
             for (key, text) in [("stream", &sink.stream), ("subject", &sink.subject)] {
                 if !text.is_empty() {
-                    findings.error(&[key], "is nothing that a database has".into(), "leave it out");
+                    findings.error(&[key], msg!(not_for_database), msg!(leave_it_out));
                 }
             }
         }
@@ -71,7 +71,7 @@ fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
 pub(super) fn check_globs(findings: &mut Findings, globs: &[String]) {
     for glob in globs {
         if let Err(reason) = Selector::parse(glob) {
-            findings.error(&["tags"], format!("{glob:?}: {reason}"), "write it like \"cryo/*/temperature\", or leave the key out for all");
+            findings.error(&["tags"], joined!(format!("{glob:?}: "), reason), msg!(example_selector));
         }
     }
     findings.check_unique("tags", globs);
@@ -81,12 +81,12 @@ fn check_url(findings: &mut Findings, kind: &ServerKind, url: &str) {
     findings.check_text_len(kind.key, "", url);
     let rest = kind.schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
     let Some(rest) = rest.filter(|rest| !rest.is_empty() && rest.chars().all(|c| c.is_ascii_graphic())) else {
-        findings.error(&[kind.key], format!("{url:?} is {}", kind.invalid_url), kind.example);
+        findings.error(&[kind.key], (kind.invalid_url)(format!("{url:?}")), (kind.example)());
         return;
     };
     let user = rest.split('/').next().and_then(|authority| authority.rsplit_once('@')).map_or("", |(user, _)| user);
     if user.contains(':') || rest.contains("password=") {
-        findings.error(&[kind.key], "has a password, which everybody would see".into(), kind.password_remedy);
+        findings.error(&[kind.key], msg!(url_contains_password), (kind.password_remedy)());
     }
 }
 
@@ -94,17 +94,13 @@ fn check_url(findings: &mut Findings, kind: &ServerKind, url: &str) {
 fn check_stream(findings: &mut Findings, name: &str, sink: &SinkSpec) {
     let stream = sink.stream(name);
     if !stream.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
-        findings.error(
-            &["stream"],
-            format!("{stream:?} is no name of a stream"),
-            "write it with letters, digits, '_' and '-', like \"HISTORY\"",
-        );
+        findings.error(&["stream"], msg!(invalid_stream_name, format!("{stream:?}")), msg!(example_stream));
         return;
     }
     let subject = sink.subject(name);
     let is_token = |token: &str| !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic() && c != '*' && c != '>');
     if subject.starts_with(['$', '_']) || !subject.split('.').all(is_token) {
-        findings.error(&["subject"], format!("{subject:?} is no beginning of a subject"), "write it like \"lab.history\"");
+        findings.error(&["subject"], msg!(invalid_subject_prefix, format!("{subject:?}")), msg!(example_subject));
     }
     findings.check_text_len("subject", "", subject);
 }
@@ -140,22 +136,22 @@ mod tests {
         ];
         assert_eq!(problems(&good), [""; 0]);
         for (sink, expected) in [
-            (postgres("db.example.org", &[]), "postgres: \"db.example.org\" is no database"),
-            (postgres("postgresql://a b", &[]), "is no database"),
-            (postgres("postgresql://lab:secret@db/history", &[]), "has a password"),
-            (postgres("postgresql://db/history?user=lab&password=x", &[]), "has a password"),
+            (postgres("db.example.org", &[]), "postgres: \"db.example.org\" is not a PostgreSQL URL"),
+            (postgres("postgresql://a b", &[]), "is not a PostgreSQL URL"),
+            (postgres("postgresql://lab:secret@db/history", &[]), "contains a password"),
+            (postgres("postgresql://db/history?user=lab&password=x", &[]), "contains a password"),
             (postgres("postgresql://db/history", &["cryo//t"]), "sinks.archive0.tags"),
-            (SinkSpec { stream: "S".into(), ..postgres("postgresql://db/history", &[]) }, "stream: is nothing that a database has"),
-            (SinkSpec::default(), "sinks.archive0: does not say where to"),
-            (SinkSpec { nats: "nats://a".into(), ..postgres("postgresql://db/history", &[]) }, "is there beside postgres"),
-            (nats("http://a", "", ""), "nats: \"http://a\" is no NATS server"),
-            (nats("nats://a,", "", ""), "nats: \"\" is no NATS server"),
-            (nats("nats://", "", ""), "is no NATS server"),
+            (SinkSpec { stream: "S".into(), ..postgres("postgresql://db/history", &[]) }, "stream: does not apply to a database"),
+            (SinkSpec::default(), "sinks.archive0: has no destination"),
+            (SinkSpec { nats: "nats://a".into(), ..postgres("postgresql://db/history", &[]) }, "cannot be combined with postgres"),
+            (nats("http://a", "", ""), "nats: \"http://a\" is not a NATS URL"),
+            (nats("nats://a,", "", ""), "nats: \"\" is not a NATS URL"),
+            (nats("nats://", "", ""), "is not a NATS URL"),
             (nats("nats://lab:secret@a", "", ""), "nats_password_file"),
-            (nats("nats://a", "lab.history", ""), "stream: \"lab.history\" is no name of a stream"),
-            (nats("nats://a", "", "lab.>"), "subject: \"lab.>\" is no beginning"),
-            (nats("nats://a", "", "lab..history"), "is no beginning"),
-            (nats("nats://a", "", "$JS.history"), "is no beginning"),
+            (nats("nats://a", "lab.history", ""), "stream: \"lab.history\" is not a valid stream name"),
+            (nats("nats://a", "", "lab.>"), "subject: \"lab.>\" is not a valid subject prefix"),
+            (nats("nats://a", "", "lab..history"), "is not a valid subject prefix"),
+            (nats("nats://a", "", "$JS.history"), "is not a valid subject prefix"),
         ] {
             let messages = problems(std::slice::from_ref(&sink));
             assert!(messages.len() == 1 && messages[0].contains(expected), "{sink:?}: {messages:?}");

@@ -3,8 +3,9 @@
 //! Conflicts between tags are checked with the device.
 
 use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, display, driver, motion, safeguards};
+use crate::message::Argument;
 use crate::site::{DeviceSpec, SiteSpec, TagSpec, Takeover, Verify};
-use crate::{Name, Value};
+use crate::{Name, Value, msg};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpe
         if !names.insert(&spec.name) {
             findings.error(
                 &["alarms", &i.to_string(), "name"],
-                format!("{name} has two alarms named {:?}", spec.name.as_str()),
-                "give each its own name",
+                msg!(duplicate_alarm_name, name, format!("{:?}", spec.name.as_str())),
+                msg!(give_each_its_own_name),
             );
         }
     }
@@ -41,92 +42,92 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpe
 
 fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, verify: &Verify) {
     if !tag.access.is_writable() {
-        findings.error(&["verify"], "the tag is never written".into(), "remove verify, or set access = \"rw\"");
+        findings.error(&["verify"], msg!(tag_is_never_written), msg!(remove_verify_or_set_access));
     }
     match device.tags.get(&verify.readback) {
         None => findings.error(
             &["verify", "readback"],
-            format!("the device has no tag {:?}", verify.readback.as_str()),
-            "name a tag of the same device",
+            msg!(unknown_readback, format!("{:?}", verify.readback.as_str())),
+            msg!(name_tag_of_same_device),
         ),
         Some(other) if !other.access.is_readable() => {
-            findings.error(&["verify", "readback"], format!("{:?} cannot be read", verify.readback.as_str()), "name a readable tag");
+            findings.error(
+                &["verify", "readback"],
+                msg!(readback_not_readable, format!("{:?}", verify.readback.as_str())),
+                msg!(name_readable_tag),
+            );
         }
         Some(_) => {}
     }
     if !(verify.tolerance.is_finite() && verify.tolerance >= 0.0) {
-        findings.error(&["verify", "tolerance"], format!("{} is not a tolerance", verify.tolerance), "give a number that is not negative");
+        findings.error(&["verify", "tolerance"], msg!(invalid_tolerance, verify.tolerance), msg!(give_non_negative_number));
     }
     if !(0.0..1.0).contains(&verify.relative) {
-        findings.error(&["verify", "relative"], format!("{} is not a fraction below 1", verify.relative), "write 0.01 for 1 %");
+        findings.error(&["verify", "relative"], msg!(invalid_fraction, verify.relative), msg!(example_fraction));
     }
     if verify.timeout.is_zero() || verify.timeout > INTERVAL_MAX {
-        findings.error(
-            &["verify", "timeout"],
-            format!("{:?} is not between 1ms and {INTERVAL_MAX:?}", verify.timeout),
-            "choose a time-out in that range",
-        );
+        findings.error(&["verify", "timeout"], msg!(not_between_1ms_and, verify.timeout, INTERVAL_MAX), msg!(choose_timeout_in_that_range));
     }
 }
 
 fn check_safe(findings: &mut Findings, tag: &TagSpec) {
     match &tag.safe {
         None if tag.takeover == Takeover::Safe => {
-            findings.error(&["takeover"], "there is no safe value to drive to".into(), "add safe = the value that harms nobody");
+            findings.error(&["takeover"], msg!(safe_value_missing), msg!(add_safe_value));
         }
         None => {}
         // Site files have signed 64-bit integers, so a larger value could not be exported to a site file.
         Some(Value::U64(large)) if i64::try_from(*large).is_err() => {
-            findings.error(&["safe"], format!("{large} is more than a site file can hold"), "choose a value below 2^63");
+            findings.error(&["safe"], msg!(too_large_for_site_file, large), msg!(choose_value_below_2_pow_63));
         }
         Some(safe) => {
             if let Err(error) = tag.accept(safe) {
-                findings.error(&["safe"], error.to_string(), "choose a value that the tag accepts, or remove safe");
+                findings.error(&["safe"], error.to_message(), msg!(choose_accepted_safe_value));
             }
         }
     }
     if tag.dangerous && !tag.access.is_writable() {
-        findings.warning(&["dangerous"], "the tag is never written, so nothing is held".into(), "put it on the tag that is written");
+        findings.warning(&["dangerous"], msg!(dangerous_without_writes), msg!(move_key_to_written_tag));
     }
 }
 
 fn check_numbers(findings: &mut Findings, tag: &TagSpec) {
     if !tag.scale.is_finite() || tag.scale == 0.0 {
-        findings.error(&["scale"], format!("{} is not a scale", tag.scale), "give a finite number that is not zero");
+        findings.error(&["scale"], msg!(invalid_scale, tag.scale), msg!(give_finite_nonzero_number));
     }
     if !tag.offset.is_finite() {
-        findings.error(&["offset"], format!("{} is not an offset", tag.offset), "give a finite number");
+        findings.error(&["offset"], msg!(invalid_offset, tag.offset), msg!(give_finite_number));
     }
     if !tag.value_type.is_number() && !tag.is_unscaled() {
-        findings.error(&["scale"], format!("a {} has no scale or offset", tag.value_type), "remove scale and offset");
+        findings.error(&["scale"], msg!(type_has_no_scale, tag.value_type), msg!(remove_scale_and_offset));
     }
     if !(tag.deadband.is_finite() && tag.deadband >= 0.0) {
-        findings.error(&["deadband"], format!("{} is not a deadband", tag.deadband), "give a number that is not negative");
+        findings.error(&["deadband"], msg!(invalid_deadband, tag.deadband), msg!(give_non_negative_number));
     }
     for former in &tag.was {
         if former.factor.is_some_and(|factor| !factor.is_finite() || factor == 0.0) {
             findings.error(
                 &["was"],
-                format!("{:?} is not a factor", former.factor.unwrap_or_default()),
-                "give a finite number that is not zero",
+                msg!(invalid_factor, format!("{:?}", former.factor.unwrap_or_default())),
+                msg!(give_finite_nonzero_number),
             );
         }
     }
     if let Some(record) = tag.record {
         if !(record.deadband.is_finite() && record.deadband >= 0.0) {
-            findings.error(&["record", "deadband"], format!("{} is not a deadband", record.deadband), "give a number that is not negative");
+            findings.error(&["record", "deadband"], msg!(invalid_deadband, record.deadband), msg!(give_non_negative_number));
         }
         if record.every < RECORD_EVERY_MIN || record.every > INTERVAL_MAX {
-            let message = format!("{:?} is not between {RECORD_EVERY_MIN:?} and {INTERVAL_MAX:?}", record.every);
-            findings.error(&["record", "every"], message, "choose a time in that range; each change is recorded in any case");
+            let message = msg!(not_between, record.every, RECORD_EVERY_MIN, INTERVAL_MAX);
+            findings.error(&["record", "every"], message, msg!(choose_recording_interval));
         }
     }
     if let Some(limits) = tag.limits {
         if !(limits.min.is_finite() && limits.max.is_finite() && limits.min <= limits.max) {
-            findings.error(&["limits"], format!("{} to {} is not a range", limits.min, limits.max), "give min and max with min <= max");
+            findings.error(&["limits"], msg!(invalid_range, limits.min, limits.max), msg!(give_ordered_range));
         }
         if !tag.value_type.is_number() {
-            findings.error(&["limits"], format!("a {} has no limits", tag.value_type), "remove limits");
+            findings.error(&["limits"], msg!(type_has_no_limits, tag.value_type), msg!(remove_limits));
         }
     }
 }

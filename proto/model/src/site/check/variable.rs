@@ -1,6 +1,7 @@
 //! Validates the devices that are servers of named variables. It does not check that a server has the variables.
 
 use super::Findings;
+use crate::msg;
 use crate::site::{Access, DeviceSpec, DriverKind, ServerOptions, SiteSpec, TagSpec, ValueType, VariableSource};
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     findings.check_text_len("user", "", user.as_deref().unwrap_or_default());
     findings.check_text_len("equipment_id", "", equipment_id.as_deref().unwrap_or_default());
     if is_secop && equipment_id.is_none() {
-        findings.error(&["equipment_id"], "is missing".into(), "add the id that `labkeeper device probe secop://HOST:PORT` shows");
+        findings.error(&["equipment_id"], msg!(is_missing), msg!(add_equipment_id));
     }
     if is_opcua {
         check_security(findings, &device.server);
@@ -31,32 +32,34 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
 }
 
 fn check_security(findings: &mut Findings, options: &ServerOptions) {
-    let remedy = "add the fingerprint that `labkeeper device probe opcua://HOST` shows, or else security = \"none\"";
+    let remedy = msg!(add_fingerprint);
     let is_digest = |digits: &str| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     match (&options.fingerprint, options.is_unencrypted) {
-        (None, false) => findings.error(&["fingerprint"], "is missing".into(), remedy),
-        (Some(_), true) => findings.error(&["security"], "no certificate is checked without security".into(), "remove it or fingerprint"),
+        (None, false) => findings.error(&["fingerprint"], msg!(is_missing), remedy),
+        (Some(_), true) => {
+            findings.error(&["security"], msg!(no_certificate_is_checked_without_security), msg!(remove_security_or_fingerprint))
+        }
         (Some(text), false) if !text.strip_prefix("sha256:").is_some_and(is_digest) => {
-            findings.error(&["fingerprint"], "is not sha256: followed by 64 hexadecimal digits".into(), remedy);
+            findings.error(&["fingerprint"], msg!(invalid_fingerprint), remedy);
         }
         _ => {}
     }
     if options.certificate.is_some() != options.fingerprint.is_some() {
-        findings.error(&["certificate"], "is needed with a fingerprint, and only then".into(), "give both keys or neither");
+        findings.error(&["certificate"], msg!(certificate_needs_fingerprint), msg!(give_both_keys_or_neither));
     }
     if options.user.is_some() != options.password.is_some() {
-        findings.error(&["password"], "is needed with a user, and only then".into(), "give both keys or neither");
+        findings.error(&["password"], msg!(password_needs_user), msg!(give_both_keys_or_neither));
     }
     if options.password.is_some() && options.is_unencrypted {
-        let message = "any host that answers at this address could learn the password".into();
-        findings.warning(&["security"], message, "use a fingerprint instead");
+        let message = msg!(password_exposed);
+        findings.warning(&["security"], message, msg!(use_fingerprint_instead));
     }
 }
 
 /// Refuses the keys that are given although the driver does not have them.
 fn refuse_foreign_keys<const N: usize>(findings: &mut Findings, device: &DeviceSpec, keys: [(&str, bool, bool); N]) {
     for (key, ..) in keys.into_iter().filter(|(_, is_given, applies)| *is_given && !applies) {
-        findings.error(&[key], format!("does not apply to the driver {}", device.driver.as_str()), "remove it");
+        findings.error(&[key], msg!(variable_key_not_for_driver, device.driver.as_str()), msg!(remove_it));
     }
 }
 
@@ -81,28 +84,28 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     check_names(findings, device.driver, source);
     for (key, is_given) in [("method", method.is_some()), ("command", command.is_some())] {
         if is_given && (tag.action.is_none() || tag.access != Access::Write) {
-            findings.error(&[key], "can only be run as an action".into(), "add action = true and access = \"w\"");
+            findings.error(&[key], msg!(can_only_be_run_as_action), msg!(add_action_true_and_access_w));
         }
     }
     for (key, is_given) in [("index", index.is_some()), ("json", json.is_some()), ("bit", bit.is_some())] {
         if is_given && tag.access != Access::Read {
-            findings.error(&[key], "a part of a value cannot be written".into(), "remove access");
+            findings.error(&[key], msg!(part_of_value_cannot_be_written), msg!(remove_access));
         }
     }
     if bit.is_some_and(|bit| bit >= u64::BITS || tag.value_type != ValueType::Bool) {
-        findings.error(&["bit"], "must be 0 to 63, on a tag of the type bool".into(), "write it like bit = 3, type = \"bool\"");
+        findings.error(&["bit"], msg!(invalid_bit), msg!(example_bit));
     }
     if json.as_ref().is_some_and(|pointer| !pointer.starts_with('/')) {
-        findings.error(&["json"], "is not a JSON pointer".into(), "write it like \"/0\"");
+        findings.error(&["json"], msg!(not_a_json_pointer), msg!(example_variable_pointer));
     }
     if tag.array.is_some() && index.is_some() {
-        findings.error(&["index"], "selects one element, but the tag is an array".into(), "remove it, or use a type like f64");
+        findings.error(&["index"], msg!(index_on_array), msg!(remove_index_or_change_type));
     }
     if tag.array.as_ref().is_some_and(|array| array.element.is_none()) {
-        findings.error(&["type"], "the element type is missing".into(), "write it like \"array(f32)\"");
+        findings.error(&["type"], msg!(element_type_is_missing), msg!(example_array_type));
     }
     if *monitor && (!tag.access.is_readable() || tag.on_request || tag.array.is_some()) {
-        findings.error(&["monitor"], "applies only to a polled tag that is not an array".into(), "remove it");
+        findings.error(&["monitor"], msg!(monitor_does_not_apply), msg!(remove_it));
     }
 }
 
@@ -111,8 +114,10 @@ fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSou
     let is_pv = |text: &str| (1..=PV_LEN_MAX).contains(&text.len()) && !text.contains(|c: char| c.is_control());
     let is_accessible = |text: &str| text.split_once(':').is_some_and(|(module, name)| is_word(module) && is_word(name));
     let mut require = |key: &str, text: &Option<String>, is_valid: &dyn Fn(&str) -> bool, example: &str| match text {
-        None => findings.error(&[key], "is missing".into(), &format!("add {key} = {example:?}")),
-        Some(text) if !is_valid(text) => findings.error(&[key], format!("{text:?} is not valid"), &format!("write it like {example:?}")),
+        None => findings.error(&[key], msg!(is_missing), msg!(add_key, key, format!("{example:?}"))),
+        Some(text) if !is_valid(text) => {
+            findings.error(&[key], msg!(not_valid, format!("{text:?}")), msg!(write_it_like, format!("{example:?}")))
+        }
         Some(_) => {}
     };
     match driver {
@@ -127,7 +132,7 @@ fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSou
         _ => require("command", &source.command, &is_accessible, "T:stop"),
     }
     if source.command.is_some() && source.parameter.is_some() {
-        findings.error(&["command"], "the tag also has a parameter".into(), "keep one of them");
+        findings.error(&["command"], msg!(tag_also_has_parameter), msg!(keep_one_of_them));
     }
 }
 
@@ -154,14 +159,14 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
             let path = ["devices", name.as_str(), "tags", tag_name.as_str()];
             let variable = without_default_field(source.name());
             if let Some((other, other_tag)) = writers.insert((&device.address, &source.node, variable), (name, tag_name)) {
-                let message = format!("{other}/{other_tag} also writes {variable}, without this tag's limits and interlocks");
-                findings.error(&path, message, "make one of them read-only");
+                let message = msg!(variable_written_twice, other, other_tag, variable);
+                findings.error(&path, message, msg!(make_one_of_them_read_only));
             }
             let readback = tag.verify.as_ref().map_or(tag.access.is_readable().then_some(tag), |verify| device.tags.get(&verify.readback));
             let readback = readback.and_then(|readback| readback.source.variable()).map(|source| without_default_field(source.name()));
             if device.driver == DriverKind::Epics && tag.action.is_none() && readback == Some(variable) {
-                let message = format!("{variable} is its own readback, so a write is verified even if the record drives no hardware");
-                findings.warning(&path, message, "add verify = { readback = \"TAG\", tolerance = 0.1 } with the tag of the measured value");
+                let message = msg!(variable_is_own_readback, variable);
+                findings.warning(&path, message, msg!(add_verify));
             }
         }
     }

@@ -52,14 +52,14 @@ pub(crate) fn run_line(alarm: &mut Alarm, rules: &Rules, line: &str) -> String {
 
 fn parse_event(words: &[&str], now: Timestamp) -> Event {
     let value_of = |key: &str| words.iter().find_map(|word| word.split_once('=').filter(|pair| pair.0 == key)).map_or("", |pair| pair.1);
-    let by = || Attribution { actor: value_of("by").to_owned(), text: value_of("text").to_owned() };
+    let by = || Attribution { actor: value_of("by").to_owned(), text: value_of("text").into() };
     let number = |n: usize| words.get(n).and_then(|word| word.parse::<u16>().ok());
     let reported_at = Some(value_of("at")).filter(|text| !text.is_empty()).map_or(now, at);
     let report_event = |report| Event::Report { at: reported_at, report };
     match words[1] {
         "active" => report_event(AlarmReport::Active { severity: number(2).map_or(1, |severity| severity as u8), value: None }),
         "clear" => report_event(AlarmReport::Clear { value: None }),
-        "bad" => report_event(AlarmReport::Bad { cause: words[2].to_owned() }),
+        "bad" => report_event(AlarmReport::Bad { cause: words[2].into() }),
         "good" => report_event(AlarmReport::Good),
         "suppressed" => report_event(AlarmReport::Suppressed(true)),
         "unsuppressed" => report_event(AlarmReport::Suppressed(false)),

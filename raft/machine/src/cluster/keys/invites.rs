@@ -6,7 +6,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NODES_MAX, NodeInfo};
-use labkeeper_model::{ErrorCode, NodeId, Timestamp};
+use labkeeper_model::{ErrorCode, Message, NodeId, Timestamp, msg};
 use std::time::Duration;
 
 /// Maximum lifetime of a join code. It is enough to walk to another building and install a node there.
@@ -40,30 +40,24 @@ impl Machine {
     /// # Errors
     /// Fails if the code is missing, unknown, used or expired, or if the site knows the node by another key.
     pub fn check_ticket(&self, node: &NodeInfo, ticket: Option<JoinTicket>) -> Result<(), Rejection> {
-        let refuse = |code, message: String| Err(Rejection::new(code, message));
+        let refuse = |code, message: Message| Err(Rejection::new(code, message));
         let Some(JoinTicket { code, key }) = ticket else {
             let is_unsecured = self.keys.stage == KeyStage::Clear;
-            return if is_unsecured {
-                Ok(())
-            } else {
-                refuse(ErrorCode::JoinCodeNeeded, format!("the site takes {} only with a code", node.name))
-            };
+            return if is_unsecured { Ok(()) } else { refuse(ErrorCode::JoinCodeNeeded, msg!(join_code_needed, node.name)) };
         };
         let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
-            return refuse(ErrorCode::JoinCodeUnknown, "the site has made no such code, or has changed its keys or admins since".into());
+            return refuse(ErrorCode::JoinCodeUnknown, msg!(unknown_join_code));
         };
         let existing_id = self.nodes.iter().find(|(_, existing)| existing.instance == node.instance).map(|(id, _)| *id);
         let has_other_key = existing_id.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
         match invite.used_by {
             Some(id) if existing_id != Some(id) || has_other_key => {
-                refuse(ErrorCode::JoinCodeUsed, format!("{} has used the code", self.node_name(id)))
+                refuse(ErrorCode::JoinCodeUsed, msg!(join_code_used, self.node_name(id)))
             }
             None if self.time >= invite.expires => {
-                refuse(ErrorCode::JoinCodeLate, format!("the code ended {} s ago", self.time.saturating_since(invite.expires).as_secs()))
+                refuse(ErrorCode::JoinCodeLate, msg!(join_code_expired, self.time.saturating_since(invite.expires).as_secs()))
             }
-            None if has_other_key => {
-                refuse(ErrorCode::KeysUnusable, format!("the site knows the data directory of {} by another key", node.name))
-            }
+            None if has_other_key => refuse(ErrorCode::KeysUnusable, msg!(data_directory_key_differs, node.name)),
             _ => Ok(()),
         }
     }
@@ -71,7 +65,7 @@ impl Machine {
     pub(super) fn invite(&mut self, code: Hash, lifetime: Duration, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if lifetime > INVITE_LIFETIME_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, "a join code lasts an hour at most"));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(join_code_lifetime_too_long)));
         }
         self.check_secured()?;
         // During a CA rotation, the code would name a CA that is about to be replaced.
@@ -85,7 +79,7 @@ impl Machine {
                 actor,
                 action: "keys",
                 target: "site",
-                detail: format!("invited a node for {} s", lifetime.as_secs()),
+                detail: msg!(node_invited, lifetime.as_secs()),
                 reason: "",
             });
         }

@@ -18,7 +18,7 @@ use crate::cluster::nodes::unknown_node;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NodeInfo};
-use labkeeper_model::{ErrorCode, NodeId};
+use labkeeper_model::{ErrorCode, NodeId, joined, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -153,7 +153,7 @@ impl Machine {
 
     pub(crate) fn keys_command(&mut self, command: KeyCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Two {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, "keys need level 2"));
+            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(keys_need_level_2)));
         }
         match command {
             KeyCommand::Secure { authority, actor } => self.secure(authority, &actor)?,
@@ -189,7 +189,7 @@ impl Machine {
     fn undo_secure(&mut self, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if self.requires_auth() {
-            return Err(Rejection::new(ErrorCode::SiteClosed, "in clear, anybody could act as a node of this closed site"));
+            return Err(Rejection::new(ErrorCode::SiteClosed, msg!(closed_site_needs_keys)));
         }
         self.check_not_beyond(KeyStage::Secure)?;
         if self.keys.stage != KeyStage::Clear && !self.keys.undoing {
@@ -218,7 +218,7 @@ impl Machine {
     fn register_node_key(&mut self, node: NodeId, key: Hash) -> Result<(), Rejection> {
         let name = &self.nodes.get(&node).ok_or_else(|| unknown_node(node))?.name;
         if self.keys.stage != KeyStage::Clear && *self.keys.node_keys.entry(node).or_insert(key) != key {
-            return Err(Rejection::new(ErrorCode::KeysUnusable, format!("the site knows {name} by another key")));
+            return Err(Rejection::new(ErrorCode::KeysUnusable, msg!(node_key_differs, name)));
         }
         Ok(())
     }
@@ -237,7 +237,7 @@ impl Machine {
     }
 
     fn enter_stage(&mut self, stage: KeyStage, actor: &str) {
-        let detail = format!("{} -> {}", self.keys.stage.as_str(), stage.as_str());
+        let detail = joined!(self.keys.stage.as_str(), " -> ", stage.as_str());
         self.write_audit(AuditEvent { actor, action: "keys", target: "site", detail, reason: "" });
         // Each entry makes one step, so there are never more steps than entries.
         let step = self.keys.step.saturating_add(1);
@@ -257,9 +257,7 @@ impl Machine {
     pub fn check_secured(&self) -> Result<(), Rejection> {
         match self.keys.stage {
             _ if self.keys.secured => Ok(()),
-            KeyStage::Clear => {
-                Err(Rejection::new(ErrorCode::NotSecured, "the site has no keys: its nodes speak in clear, and join without a code"))
-            }
+            KeyStage::Clear => Err(Rejection::new(ErrorCode::NotSecured, msg!(site_has_no_keys))),
             _ => Err(self.keys_changing_error()),
         }
     }
@@ -269,11 +267,7 @@ impl Machine {
     }
 
     fn keys_changing_error(&self) -> Rejection {
-        let message = format!(
-            "the site's keys are at the stage \"{}\", and wait for {}",
-            self.keys.stage.as_str(),
-            self.nodes_awaited_for_keys().join(", ")
-        );
+        let message = msg!(keys_are_changing, self.keys.stage.as_str(), self.nodes_awaited_for_keys().join(", "));
         Rejection::new(ErrorCode::KeysChanging, message)
     }
 }

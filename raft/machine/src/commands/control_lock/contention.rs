@@ -6,7 +6,7 @@ use crate::Machine;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, REASON_LEN_MAX, check_len};
-use labkeeper_model::{ErrorCode, Scope};
+use labkeeper_model::{ErrorCode, Scope, msg};
 
 impl Machine {
     /// Returns the scopes of other users' active locks that share a device with `scope`.
@@ -33,7 +33,7 @@ impl Machine {
             let Some(lock) = self.control_locks.held.get_mut(&other).filter(|lock| lock.handover_request.is_none()) else { continue };
             lock.handover_request = Some(HandoverRequest { actor: actor.to_owned(), reason: reason.to_owned(), at: now });
             let handover_at = lock.handover_at().map_or_else(String::new, text::time_of_day);
-            let detail = format!("asked {} for it; it may be taken from {handover_at}", lock.holder);
+            let detail = msg!(control_requested, lock.holder, handover_at);
             self.write_audit(AuditEvent { actor, action: "control", target: &other.to_string(), detail, reason });
             effects.push(Effect::ControlChanged { scope: other });
         }
@@ -50,7 +50,7 @@ impl Machine {
         check_actor(actor)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if reason.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, "whoever loses control is told why: the reason is empty"));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(breaking_needs_reason)));
         }
         self.check_scope(scope)?;
         for other in self.conflicting_locks(scope, actor) {

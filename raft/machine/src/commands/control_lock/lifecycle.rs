@@ -5,7 +5,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{Machine, RequestOrigin};
-use labkeeper_model::{ErrorCode, Scope};
+use labkeeper_model::{ErrorCode, Message, Scope, joined, msg};
 use std::time::Duration;
 
 impl Machine {
@@ -21,10 +21,7 @@ impl Machine {
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if !(CONTROL_DURATION_MIN..=CONTROL_DURATION_MAX).contains(&duration) {
             let [given, min, max] = [duration, CONTROL_DURATION_MIN, CONTROL_DURATION_MAX].map(text::duration);
-            return Err(Rejection::new(
-                ErrorCode::BadControlTime,
-                format!("control is taken for {min} to {max} at a time, not for {given}"),
-            ));
+            return Err(Rejection::new(ErrorCode::BadControlTime, msg!(invalid_control_duration, min, max, given)));
         }
         self.check_scope(&scope)?;
         let conflicts = self.conflicting_locks(&scope, &origin.actor);
@@ -51,8 +48,8 @@ impl Machine {
         let (since, handover_request) = same_holder.map_or((self.time, None), |lock| (lock.since, lock.handover_request.clone()));
         let until = self.time.saturating_add(duration);
         if !is_repeat {
-            let client_suffix = if origin.client.is_empty() { String::new() } else { format!(" through {}", origin.client) };
-            let detail = format!("taken{client_suffix} for {} at a time", text::duration(duration));
+            let client_suffix = if origin.client.is_empty() { Message::default() } else { msg!(through_client, origin.client) };
+            let detail = msg!(control_taken, client_suffix, text::duration(duration));
             self.write_audit(AuditEvent {
                 actor: &origin.actor,
                 action: "control",
@@ -93,7 +90,7 @@ impl Machine {
             return Err(self.not_held_error(scope, actor));
         }
         self.control_locks.held.remove(scope);
-        self.write_audit(AuditEvent { actor, action: "control", target: &scope.to_string(), detail: "given back".to_owned(), reason: "" });
+        self.write_audit(AuditEvent { actor, action: "control", target: &scope.to_string(), detail: msg!(control_released), reason: "" });
         effects.push(Effect::ControlChanged { scope: scope.clone() });
         Ok(Reply::Done)
     }
@@ -110,11 +107,11 @@ impl Machine {
     pub(super) fn end_control(&mut self, scope: &Scope, cause: LockLossCause, effects: &mut Vec<Effect>) {
         let Some(lock) = self.control_locks.held.remove(scope) else { return };
         let (actor, description, reason) = match &cause {
-            LockLossCause::Expired => (SYSTEM_ACTOR, "did not renew it in time", ""),
-            LockLossCause::Taken { by } => (by.as_str(), "lost it after it had been asked for", ""),
-            LockLossCause::Broken { by, reason } => (by.as_str(), "lost it, as it was broken", reason.as_str()),
+            LockLossCause::Expired => (SYSTEM_ACTOR, msg!(holder_did_not_renew), ""),
+            LockLossCause::Taken { by } => (by.as_str(), msg!(holder_lost_on_request), ""),
+            LockLossCause::Broken { by, reason } => (by.as_str(), msg!(holder_lost_by_break), reason.as_str()),
         };
-        let detail = format!("{} {description}", lock.holder);
+        let detail = joined!(lock.holder, " ", description);
         self.write_audit(AuditEvent { actor, action: "control", target: &scope.to_string(), detail, reason });
         let loss = LockLoss { holder: lock.holder, client: lock.client, at: self.time, cause };
         self.control_locks.lost.insert(scope.clone(), loss);
@@ -126,7 +123,7 @@ impl Machine {
         let unconfigured = self.control_locks.held.keys().filter(|scope| !scope.is_configured(&self.site));
         for scope in unconfigured.cloned().collect::<Vec<_>>() {
             self.control_locks.held.remove(&scope);
-            let detail = "ended: it was removed from the site".to_owned();
+            let detail = msg!(control_scope_removed);
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "control", target: &scope.to_string(), detail, reason: "" });
             effects.push(Effect::ControlChanged { scope });
         }
@@ -135,7 +132,7 @@ impl Machine {
     }
 
     pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), Rejection> {
-        let missing = || Rejection::new(ErrorCode::UnknownScope, format!("the site has no {} {}", scope.kind(), scope.name()));
+        let missing = || Rejection::new(ErrorCode::UnknownScope, msg!(unknown_scope, scope.kind(), scope.name()));
         if scope.is_configured(&self.site) { Ok(()) } else { Err(missing()) }
     }
 
@@ -143,29 +140,29 @@ impl Machine {
     fn not_held_error(&self, scope: &Scope, actor: &str) -> Rejection {
         let current = self.control_locks.held.get(scope).filter(|lock| lock.is_active(self.time));
         let loss =
-            self.control_locks.lost.get(scope).filter(|loss| loss.holder == actor).map(|loss| format!("it {}", loss.cause.describe()));
+            self.control_locks.lost.get(scope).filter(|loss| loss.holder == actor).map(|loss| msg!(lock_loss, loss.cause.describe()));
         let message = match (current, loss) {
-            (Some(lock), _) if lock.holder == actor => format!("{actor} has control of {scope} through {:?}", lock.client),
+            (Some(lock), _) if lock.holder == actor => msg!(control_held_through_client, actor, scope, format!("{:?}", lock.client)),
             (Some(lock), None) => describe_lock(scope, lock),
-            (Some(lock), Some(loss)) => format!("{}; {actor} lost it: {loss}", describe_lock(scope, lock)),
-            (None, Some(loss)) => format!("nobody has control of {scope}: {loss}"),
-            (None, None) => format!("nobody has control of {scope}"),
+            (Some(lock), Some(loss)) => msg!(control_lost_to_other, describe_lock(scope, lock), actor, loss),
+            (None, Some(loss)) => msg!(control_lost, scope, loss),
+            (None, None) => msg!(control_not_held, scope),
         };
         Rejection::new(ErrorCode::ControlNotHeld, message)
     }
 }
 
 /// Describes who holds a lock, until when and why.
-pub(super) fn describe_lock(scope: &Scope, lock: &ControlLock) -> String {
-    let reason = if lock.reason.is_empty() { String::new() } else { format!(", because: {}", lock.reason) };
-    format!("{} has control of {scope} until {}{reason}", lock.holder, text::time_of_day(lock.until))
+pub(super) fn describe_lock(scope: &Scope, lock: &ControlLock) -> Message {
+    let reason = if lock.reason.is_empty() { Message::default() } else { msg!(because, lock.reason) };
+    msg!(control_held, lock.holder, scope, text::time_of_day(lock.until), reason)
 }
 
 /// Rejects an actor name that is empty or too long. With an empty name, all unnamed clients would share one lock.
 pub(super) fn check_actor(actor: &str) -> Result<(), Rejection> {
     check_len("the actor", actor, ACTOR_LEN_MAX)?;
     if actor.is_empty() {
-        return Err(Rejection::new(ErrorCode::BadRequest, "control is had by somebody: the actor is empty"));
+        return Err(Rejection::new(ErrorCode::BadRequest, msg!(control_needs_actor)));
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ mod view;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Scope, Timestamp};
+use labkeeper_model::{Message, Scope, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -128,11 +128,11 @@ pub enum LockLossCause {
 impl LockLossCause {
     /// Describes the cause, as a phrase that follows "it".
     #[must_use]
-    pub fn describe(&self) -> String {
+    pub fn describe(&self) -> Message {
         match self {
-            Self::Expired => "was not renewed in time".to_owned(),
-            Self::Taken { by } => format!("was taken by {by} after it had been asked for"),
-            Self::Broken { by, reason } => format!("was broken by {by}: {reason}"),
+            Self::Expired => msg!(lock_expired),
+            Self::Taken { by } => msg!(lock_taken, by),
+            Self::Broken { by, reason } => msg!(lock_broken, by, reason),
         }
     }
 }

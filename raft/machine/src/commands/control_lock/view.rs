@@ -4,7 +4,7 @@ use super::lifecycle::describe_lock;
 use super::{ControlLock, LockLoss};
 use crate::Machine;
 use labkeeper_model::site::DeviceSpec;
-use labkeeper_model::{ErrorCode, Scope, TagPath, Value};
+use labkeeper_model::{ErrorCode, Message, Scope, TagPath, Value, msg};
 
 impl Machine {
     /// Returns the locks that are active at the site time, ordered by scope.
@@ -29,7 +29,7 @@ impl Machine {
     ///
     /// # Errors
     /// Returns the code and message if another user holds the lock, or if the device needs a lock and has none.
-    pub(crate) fn check_control_lock(&self, tag: &TagPath, value: &Value, actor: &str) -> Result<(), (ErrorCode, String)> {
+    pub(crate) fn check_control_lock(&self, tag: &TagPath, value: &Value, actor: &str) -> Result<(), (ErrorCode, Message)> {
         let Some((device, spec)) = self.site.tag(tag) else { return Ok(()) };
         if spec.is_safe(value) { Ok(()) } else { self.check_control_for_any_value(tag, device, actor) }
     }
@@ -38,12 +38,10 @@ impl Machine {
     ///
     /// # Errors
     /// Returns the code and message if another user holds the lock, or if the device needs a lock and has none.
-    pub fn check_control_for_any_value(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Result<(), (ErrorCode, String)> {
+    pub fn check_control_for_any_value(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Result<(), (ErrorCode, Message)> {
         match self.control_lock_of(tag.device()) {
             Some((scope, lock)) if lock.holder != actor => Err((ErrorCode::ControlTaken, describe_lock(scope, lock))),
-            None if device.exclusive => {
-                Err((ErrorCode::ControlNeeded, format!("{tag} is written only by whoever has control of {}", tag.device())))
-            }
+            None if device.exclusive => Err((ErrorCode::ControlNeeded, msg!(control_needed, tag, tag.device()))),
             _ => Ok(()),
         }
     }

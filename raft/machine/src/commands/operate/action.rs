@@ -14,7 +14,7 @@ use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::{SiteSpec, ValueType};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
+            return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
         }
         text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
@@ -63,7 +63,7 @@ impl Machine {
                 && existing.tag == request.tag
                 && is_same_value(&existing.requested, &requested)
                 && existing.call.arguments == request.arguments;
-            let conflict_message = || format!("command {} was the {} of {}", request.id, existing.kind.as_str(), existing.tag);
+            let conflict_message = || msg!(command_id_reused, request.id, existing.kind.as_str(), existing.tag);
             return if is_same {
                 Ok(Reply::Command(Arc::clone(existing)))
             } else {
@@ -72,39 +72,40 @@ impl Machine {
         }
         let outcome = self.validate_action(&request, &origin, &requested);
         self.consume_selection(&request.tag, &request.id);
+        let refusal = outcome.as_ref().err().map(|refusal| refusal.message.clone());
         let record = self.new_action_record(request, origin, requested, outcome);
         self.commands.insert(Arc::clone(&record), if record.error.is_none() { CommandPhase::Outstanding } else { CommandPhase::Ended });
         effects.push(Effect::CommandChanged { id: record.id });
         let detail = match &record.error {
-            None if !record.call.arguments.is_empty() => format!("run with {}", record.call.arguments),
-            None => format!("run with {}", text::value(&record.requested)),
+            None if !record.call.arguments.is_empty() => msg!(action_run, record.call.arguments),
+            None => msg!(action_run, text::value(&record.requested)),
             Some((_, message)) => message.clone(),
         };
         self.audit_command(&record, None, detail);
         if record.error.is_none() && self.is_stop(&record) {
             self.cancel_for_stop(&record, effects);
         }
-        Ok(Reply::Command(record))
+        Ok(self.command_reply(record, refusal))
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
     fn validate_action(&self, request: &ActionRequest, origin: &RequestOrigin, requested: &Value) -> Result<Value, CommandRefusal> {
         let rejected = |code, message| CommandRefusal { state: CommandState::Rejected, code, message };
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
+        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         if spec.action.is_none() {
-            return Err(rejected(ErrorCode::TagIsNoAction, format!("{tag} is not declared as an action")));
+            return Err(rejected(ErrorCode::TagIsNoAction, msg!(not_an_action, tag)));
         }
         if request.value.is_none() && request.arguments.is_empty() && !spec.has_default_value() {
-            return Err(rejected(ErrorCode::BadRequest, format!("{tag} needs a value; run it with one")));
+            return Err(rejected(ErrorCode::BadRequest, msg!(action_needs_value, tag)));
         }
         if !request.arguments.is_empty() {
             if spec.action.as_ref().is_some_and(|action| action.parameters.is_empty()) {
-                return Err(rejected(ErrorCode::BadRequest, format!("{tag} takes no named arguments")));
+                return Err(rejected(ErrorCode::BadRequest, msg!(no_named_arguments, tag)));
             }
             // A selection covers only the value. The safe value bypasses interlocks and control locks, and arguments must not do that.
             if spec.select.is_some() || spec.safe.is_some() {
-                return Err(rejected(ErrorCode::BadRequest, format!("{tag} has `select` or `safe`, so it takes no named arguments")));
+                return Err(rejected(ErrorCode::BadRequest, msg!(no_named_arguments_with_select, tag)));
             }
         }
         let stop = self.accept_as_stop(tag, Some(requested), &request.arguments);
@@ -114,16 +115,16 @@ impl Machine {
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(ErrorCode::BadDeadline, format!("{tag}: the deadline is more than {hours} hours ahead")));
+            return Err(rejected(ErrorCode::BadDeadline, msg!(deadline_too_far, tag, hours)));
         }
         if request.deadline <= self.time {
-            let message = format!("{tag}: the deadline had passed when the action was committed");
+            let message = msg!(action_expired, tag);
             return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
         }
         let is_device_action = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && record.tag.device() == tag.device();
         // Other actions must not crowd out a stop.
         if self.outstanding(tag.segment()).filter(is_device_action).filter(|record| !is_stop || record.tag == *tag).count() >= ACTIONS_MAX {
-            let message = format!("{ACTIONS_MAX} actions of {} are outstanding", tag.device());
+            let message = msg!(too_many_actions, ACTIONS_MAX, tag.device());
             return Err(rejected(ErrorCode::TooManyActions, message));
         }
         Ok(accepted)
@@ -138,7 +139,7 @@ impl Machine {
     ) -> Arc<TagCommand> {
         let (accepted, state, error) = match outcome {
             Ok(accepted) => (Some(accepted), CommandState::Committed, None),
-            Err(refusal) => (None, refusal.state, Some((refusal.code, text::truncate(refusal.message, MESSAGE_LEN_MAX)))),
+            Err(refusal) => (None, refusal.state, Some((refusal.code, self.stored(refusal.message, MESSAGE_LEN_MAX)))),
         };
         Arc::new(TagCommand {
             id: request.id,
@@ -182,7 +183,7 @@ impl Machine {
                 CommandState::Committed => (CommandState::Cancelled, ErrorCode::Cancelled),
                 _ => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
             };
-            self.end_command(&id, state, (code, format!("{tag}: the tag was removed from the site")), effects);
+            self.end_command(&id, state, (code, msg!(tag_removed, tag)), effects);
         }
     }
 

@@ -8,7 +8,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, msg};
 
 impl Machine {
     pub(crate) fn cancel_command(
@@ -20,7 +20,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
-        let unknown = || Rejection::new(ErrorCode::UnknownCommand, format!("no command {id} is known"));
+        let unknown = || Rejection::new(ErrorCode::UnknownCommand, msg!(unknown_command, id));
         let record = self.commands.get(id).map(std::sync::Arc::clone).ok_or_else(unknown)?;
         if record.state() == CommandState::Cancelled {
             // Cancelling twice succeeds, so that a retry is harmless.
@@ -30,7 +30,7 @@ impl Machine {
             if record.call.stop_requested_by.is_none() {
                 self.commands.update_call(id, |call| call.stop_requested_by = Some(actor.to_owned()));
                 effects.push(Effect::CommandChanged { id: *id });
-                let detail = format!("asked {id} to stop");
+                let detail = msg!(stop_requested, id);
                 self.write_audit(AuditEvent { actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason });
             }
             return self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown);
@@ -39,12 +39,12 @@ impl Machine {
         let was_owned = self.stored_ownership(record.tag.segment()).epoch > Epoch(0);
         let is_certainly_unsent = (record.kind == CommandKind::Action && !self.is_stop(&record)) || !was_owned;
         if record.state() != CommandState::Committed || !self.commands.is_outstanding(&record) || !is_certainly_unsent {
-            let message = format!("command {id} to {} is {}", record.tag, record.state());
+            let message = msg!(command_not_cancellable, id, record.tag, record.state());
             return Err(Rejection::new(ErrorCode::NotCancellable, message));
         }
-        let error = (ErrorCode::Cancelled, format!("withdrawn by {actor}"));
+        let error = (ErrorCode::Cancelled, msg!(withdrawn_by, actor));
         self.end_command(id, CommandState::Cancelled, error, effects);
-        let detail = format!("cancelled {id}");
+        let detail = msg!(command_cancelled, id);
         self.write_audit(AuditEvent { actor, action: CommandKind::as_str(record.kind), target: record.tag.as_str(), detail, reason });
         self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown)
     }

@@ -27,7 +27,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, Epoch, ErrorCode, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath, Timestamp, Value, msg};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,24 +171,24 @@ impl Machine {
         }
         // This runs after every command. Usually no tag is held, and then no ramp is visited.
         let ramps = (!self.holds.is_empty()).then_some(&self.operate.ramps).into_iter().flatten();
-        let mut stalled: BTreeMap<AlarmId, Vec<String>> = BTreeMap::new();
+        let mut stalled: BTreeMap<AlarmId, Vec<Message>> = BTreeMap::new();
         for (tag, ramp) in ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.holds.contains_key(*tag)) {
             let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device())) else { continue };
             let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
-            stalled.entry(alarm).or_default().push(format!("{tag} to {}", text::with_unit(&text::value(&ramp.target), unit)));
+            stalled.entry(alarm).or_default().push(msg!(ramp_to, tag, text::with_unit(&text::value(&ramp.target), unit)));
         }
         for alarm in self.alarms.ids_with_prefix(STALLED_ALARM_PREFIX).into_iter().filter(|alarm| !stalled.contains_key(alarm)) {
             self.set_internal_alarm(&alarm, false, Priority::High, "", effects);
         }
         for (alarm, ramps) in stalled {
-            let text = format!("The ramp of {} is held after a takeover. Check the device, then continue or stay.", ramps.join(" and "));
-            self.set_internal_alarm(&alarm, true, Priority::High, &text, effects);
+            let text = msg!(ramp_held, Message::join(ramps, msg!(and)));
+            self.set_internal_alarm(&alarm, true, Priority::High, text, effects);
         }
     }
 
     /// Raises `system/ramp-failed/DEVICE` if a command that is about to fail is a ramp that has started. Its user may have left long ago.
     /// Restores, programs and interlocks have their own alarms.
-    pub(crate) fn raise_ramp_failed(&mut self, id: &CommandId, cause: &str, effects: &mut Vec<Effect>) {
+    pub(crate) fn raise_ramp_failed(&mut self, id: &CommandId, cause: &Message, effects: &mut Vec<Effect>) {
         let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Setpoint) else { return };
         let Some(((_, spec), target)) = self.site.tag(&record.tag).zip(record.accepted.as_ref()) else { return };
         let has_started =
@@ -200,12 +200,11 @@ impl Machine {
         {
             return;
         }
-        let text =
-            format!("The ramp of {} to {} has failed: {cause}", record.tag, text::with_unit(&text::value(target), spec.unit.as_str()));
+        let text = msg!(ramp_failed, record.tag, text::with_unit(&text::value(target), spec.unit.as_str()), cause);
         let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device())) else { return };
         // Each failure is a new occurrence with its own text.
         self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-        self.set_internal_alarm(&alarm, true, Priority::Medium, &text, effects);
+        self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
     }
 
     /// Returns the ramp of a command.
@@ -238,12 +237,12 @@ impl Machine {
             }
             (RampOp::Stop, RampState::Ramping | RampState::Paused) => RampState::Stopping,
             (RampOp::Resume, RampState::Stopping) => {
-                return Err(Rejection::new(ErrorCode::NoRamp, format!("the ramp of {tag} is being stopped by {}", ramp.by)));
+                return Err(Rejection::new(ErrorCode::NoRamp, msg!(ramp_is_stopping, tag, ramp.by)));
             }
             _ => return Ok(Reply::Command(record)),
         };
         (ramp.since, ramp.by, ramp.reason) = (self.time, actor.to_owned(), reason.to_owned());
-        let detail = format!("{} on its way to {}", op.as_str(), text::value(&ramp.target));
+        let detail = msg!(ramp_operation, op.as_str(), text::value(&ramp.target));
         self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail, reason });
         let is_stopped = ramp.state == RampState::Stopping && self.stored_ownership(tag.segment()).owner.is_none();
         self.operate.ramps.insert(tag.clone(), ramp);
@@ -281,11 +280,11 @@ impl Machine {
     /// Handles an operation on a tag without an active ramp. Only the retry of a stop succeeds.
     fn ramp_op_without_ramp(&self, tag: &TagPath, op: RampOp) -> Result<Reply, Rejection> {
         if self.site.tag(tag).is_none() {
-            return Err(Rejection::new(ErrorCode::UnknownTag, format!("the site has no tag {tag}")));
+            return Err(Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)));
         }
         let stopped = self.ramp(tag).filter(|ramp| op == RampOp::Stop && ramp.state == RampState::Stopped);
         let record = stopped.and_then(|ramp| self.commands.get(&ramp.command).filter(|record| ramp.belongs_to(record)));
-        let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, format!("{tag} is not being approached step by step"));
+        let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, msg!(no_ramp, tag));
         record.map(|record| Reply::Command(Arc::clone(record))).ok_or_else(no_ramp_error)
     }
 
@@ -330,13 +329,11 @@ impl Machine {
     /// and is not written either.
     pub(super) fn finish_ramp_stop(&mut self, tag: &TagPath, position: Option<Value>, effects: &mut Vec<Effect>) {
         let Some(ramp) = self.operate.ramps.get(tag).cloned() else { return };
-        let position_text = position
-            .as_ref()
-            .map_or_else(|| "; where it stands is not known".to_owned(), |position| format!(" at {}", text::value(position)));
+        let position_text = position.as_ref().map_or_else(|| msg!(position_unknown), |position| msg!(at_position, text::value(position)));
         self.end_command(
             &ramp.command,
             CommandState::Cancelled,
-            (ErrorCode::Cancelled, format!("stopped by {}{position_text}", ramp.by)),
+            (ErrorCode::Cancelled, msg!(ramp_stopped_by, ramp.by, position_text)),
             effects,
         );
         let accepted = position.as_ref().and_then(|position| self.site.tag(tag)?.1.accept(position).ok());
@@ -345,7 +342,7 @@ impl Machine {
                 actor: &ramp.by,
                 action: "ramp",
                 target: tag.as_str(),
-                detail: format!("stopped{position_text}"),
+                detail: msg!(ramp_stopped, position_text),
                 reason: &ramp.reason,
             };
             self.audit_change(event, &text::value(&previous.value), &text::value(&value));

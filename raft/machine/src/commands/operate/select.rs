@@ -19,7 +19,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, VALUE_LEN_MAX};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::TagSpec;
-use labkeeper_model::{CommandId, ErrorCode, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, ErrorCode, Message, TagPath, Timestamp, Value, msg};
 use std::time::Duration;
 
 /// A client's request to select a tag.
@@ -72,7 +72,7 @@ impl Machine {
         let SelectionRequest { id, tag, .. } = &request;
         let RequestOrigin { actor, client, .. } = &origin;
         if self.commands.get(id).is_some() {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, format!("command {id} has been given already")));
+            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(command_already_sent, id)));
         }
         let (value, duration) = self.validate_selection(&request, &origin)?;
         if let Some(current) = self.selection(tag) {
@@ -85,7 +85,7 @@ impl Machine {
             }
         }
         let until = self.time.saturating_add(duration);
-        let detail = format!("selected for {}, for {}", text::value(&value), text::duration(duration));
+        let detail = msg!(selected, text::value(&value), text::duration(duration));
         self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail, reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         let SelectionRequest { id, tag, .. } = request;
@@ -98,16 +98,16 @@ impl Machine {
     fn validate_selection(&self, request: &SelectionRequest, origin: &RequestOrigin) -> Result<(Value, Duration), Rejection> {
         let refused = |(code, message)| Rejection::new(code, message);
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, format!("the site has no tag {tag}"))))?;
-        let not_needed = || refused((ErrorCode::SelectionNotTaken, format!("{tag} is written without a selection")));
+        let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, msg!(unknown_tag, tag))))?;
+        let not_needed = || refused((ErrorCode::SelectionNotTaken, msg!(selection_not_needed, tag)));
         let duration = spec.select.ok_or_else(not_needed)?;
         let default = || spec.has_default_value().then(|| self.default_action_value(tag));
-        let missing = || refused((ErrorCode::BadRequest, format!("what {tag} is to be set to is missing")));
+        let missing = || refused((ErrorCode::BadRequest, msg!(selection_value_missing, tag)));
         let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
         let value = self.admit_write((tag, spec), &requested, &origin.actor).map_err(|(code, message)| match self.holds.get(tag) {
             // This is the message of version 0.1. Replicas that run 0.1 must write the same audit entry.
             Some(hold) if code == ErrorCode::Held && self.feature_level() < FeatureLevel::Two => {
-                refused((code, format!("{tag} is held since the takeover of epoch {}", hold.epoch)))
+                refused((code, msg!(tag_held, tag, hold.epoch)))
             }
             _ => refused((code, message)),
         })?;
@@ -118,24 +118,21 @@ impl Machine {
     /// has replaced the one that the user saw.
     pub(crate) fn countersign(&mut self, request: &SelectionRequest, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         let SelectionRequest { id, tag, value } = request;
-        let stale_selection = || Rejection::new(ErrorCode::StaleSelection, format!("{tag} is not selected under the id {id}"));
+        let stale_selection = || Rejection::new(ErrorCode::StaleSelection, msg!(not_selected, tag, id));
         let (current, (_, spec)) =
             self.selection(tag).filter(|current| current.id == *id).zip(self.site.tag(tag)).ok_or_else(stale_selection)?;
         if !spec.two_person {
-            return Err(Rejection::new(ErrorCode::BadRequest, format!("{tag} is written without a second person")));
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(second_person_not_needed, tag)));
         }
         if current.actor == actor {
-            return Err(Rejection::new(
-                ErrorCode::CannotCountersign,
-                format!("{actor} has selected {tag}, and cannot be the second person"),
-            ));
+            return Err(Rejection::new(ErrorCode::CannotCountersign, msg!(cannot_countersign_own, actor, tag)));
         }
-        let missing = || Rejection::new(ErrorCode::BadRequest, format!("the value of {tag} that is agreed to is missing"));
+        let missing = || Rejection::new(ErrorCode::BadRequest, msg!(countersigned_value_missing, tag));
         let requested = value.clone().or_else(|| spec.has_default_value().then(|| self.default_action_value(tag))).ok_or_else(missing)?;
         let agreed = spec.accept(&requested).unwrap_or(requested);
         check_value(tag, current, &agreed).map_err(|(code, message)| Rejection::new(code, message))?;
         if current.countersigned_by.is_none() {
-            let detail = format!("countersigned {} for {}", text::value(&agreed), current.actor);
+            let detail = msg!(countersigned, text::value(&agreed), current.actor);
             let signed = Selection { countersigned_by: Some(actor.to_owned()), ..current.clone() };
             self.operate.selections.insert(tag.clone(), signed);
             self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail, reason: "" });
@@ -152,7 +149,7 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::SelectionOfOther, describe_selection(tag, current)));
         }
         self.operate.selections.remove(tag);
-        self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail: "given up".to_owned(), reason: "" });
+        self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail: msg!(deselected), reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
@@ -167,12 +164,11 @@ impl Machine {
         id: &CommandId,
         value: &Value,
         actor: &str,
-    ) -> Result<(), (ErrorCode, String)> {
+    ) -> Result<(), (ErrorCode, Message)> {
         if spec.select.is_none() || spec.is_safe(value) {
             return Ok(());
         }
-        let selection_needed =
-            || (ErrorCode::SelectionNeeded, format!("{tag} is selected before it is written to, and command {id} has no selection"));
+        let selection_needed = || (ErrorCode::SelectionNeeded, msg!(selection_needed, tag, id));
         let current = self.operate.selections.get(tag).ok_or_else(selection_needed)?;
         let is_valid = self.is_selection_valid(current);
         if is_valid && current.actor != actor {
@@ -183,18 +179,18 @@ impl Machine {
         }
         if !is_valid {
             let until = text::time_of_day(current.until);
-            let reason = if current.term == self.term { format!("it lasted until {until}") } else { "another node leads since".to_owned() };
-            return Err((ErrorCode::StaleSelection, format!("the selection of {tag} is void: {reason}")));
+            let reason = if current.term == self.term { msg!(selection_expired, until) } else { msg!(leader_changed) };
+            return Err((ErrorCode::StaleSelection, msg!(selection_invalid, tag, reason)));
         }
         check_value(tag, current, value)?;
         // The actor must be an authenticated user. Otherwise the person who countersigned could send the command under a claimed name, as
         // root, or with a token of the site.
         let user = || self.access.credentials.get(&self.audit_identity.as_ref()?.credential?)?.user.as_ref();
         if spec.two_person && user().is_none() {
-            return Err((ErrorCode::Forbidden, format!("{tag} takes two people, and {actor} is not proven to be a person")));
+            return Err((ErrorCode::Forbidden, msg!(two_person_needs_user, tag, actor)));
         }
         if spec.two_person && current.countersigned_by.is_none() {
-            return Err((ErrorCode::CountersignatureNeeded, format!("{tag} takes two people, and nobody has countersigned its selection")));
+            return Err((ErrorCode::CountersignatureNeeded, msg!(countersignature_needed, tag)));
         }
         Ok(())
     }
@@ -208,12 +204,11 @@ impl Machine {
 
     /// Explains what the selection rule means for this actor's commands to a tag. Returns the error code, if any, and a message; `None` if
     /// the tag needs no selection.
-    pub(crate) fn describe_selection_rule(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<(Option<ErrorCode>, String)> {
+    pub(crate) fn describe_selection_rule(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<(Option<ErrorCode>, Message)> {
         spec.select?;
         let other_users_selection = self.selection(tag).filter(|current| current.actor != actor);
-        let countersign_clause = if spec.two_person { ", and countersigned by a second person," } else { "" };
-        let general_rule =
-            || (None, format!("{tag} is selected{countersign_clause} before it is written to: give the command with `--select`"));
+        let countersign_clause = if spec.two_person { msg!(and_countersigned) } else { Message::default() };
+        let general_rule = || (None, msg!(selection_rule, tag, countersign_clause));
         Some(
             other_users_selection
                 .map_or_else(general_rule, |current| (Some(ErrorCode::SelectionOfOther), describe_selection(tag, current))),
@@ -221,17 +216,17 @@ impl Machine {
     }
 }
 
-fn check_value(tag: &TagPath, selection: &Selection, value: &Value) -> Result<(), (ErrorCode, String)> {
+fn check_value(tag: &TagPath, selection: &Selection, value: &Value) -> Result<(), (ErrorCode, Message)> {
     if is_same_value(&selection.value, value) {
         return Ok(());
     }
     let [selected, requested] = [&selection.value, value].map(|value| text::truncate(text::value(value), 100));
-    Err((ErrorCode::SelectionMismatch, format!("{tag} is selected for {selected}, not for {requested}")))
+    Err((ErrorCode::SelectionMismatch, msg!(selection_mismatch, tag, selected, requested)))
 }
 
 fn check_request(request: &SelectionRequest, origin: &RequestOrigin) -> Result<(), Rejection> {
     if request.id == CommandId([0; 16]) {
-        return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
+        return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
     }
     text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
     text::check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
@@ -241,7 +236,7 @@ fn check_request(request: &SelectionRequest, origin: &RequestOrigin) -> Result<(
     }
 }
 
-fn describe_selection(tag: &TagPath, selection: &Selection) -> String {
-    let client_suffix = if selection.client.is_empty() { String::new() } else { format!(" through {}", selection.client) };
-    format!("{tag} is selected by {}{client_suffix} until {}", selection.actor, text::time_of_day(selection.until))
+fn describe_selection(tag: &TagPath, selection: &Selection) -> Message {
+    let client_suffix = if selection.client.is_empty() { Message::default() } else { msg!(through_client, selection.client) };
+    msg!(selected_by, tag, selection.actor, client_suffix, text::time_of_day(selection.until))
 }

@@ -7,7 +7,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, ErrorCode, TagPath, Value};
+use labkeeper_model::{CommandState, ErrorCode, Message, TagPath, Value, msg};
 use std::sync::Arc;
 
 impl Machine {
@@ -78,7 +78,7 @@ impl Machine {
         self.cancel_actions(tag.segment(), |action| action == tag, actor, effects);
         self.end_policy_ramp(tag, effects);
         if effects.len() > effects_before {
-            self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail: "cancelled its writes".into(), reason });
+            self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail: msg!(writes_cancelled), reason });
         }
         Ok(Reply::Done)
     }
@@ -124,6 +124,6 @@ impl Machine {
     }
 }
 
-fn stopped_by(actor: &str) -> (ErrorCode, String) {
-    (ErrorCode::Cancelled, format!("stopped by {actor}"))
+fn stopped_by(actor: &str) -> (ErrorCode, Message) {
+    (ErrorCode::Cancelled, msg!(stopped_by, actor))
 }

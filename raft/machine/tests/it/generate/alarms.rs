@@ -80,7 +80,7 @@ fn condition_report() -> BoxedStrategy<ConditionReport> {
     let report = prop_oneof![
         6 => (0..3u8, value()).prop_map(|(severity, value)| AlarmReport::Active { severity, value }),
         6 => value().prop_map(|value| AlarmReport::Clear { value }),
-        1 => super::text().prop_map(|cause| AlarmReport::Bad { cause }),
+        1 => super::text().prop_map(|cause| AlarmReport::Bad { cause: cause.into() }),
         1 => Just(AlarmReport::Good),
         1 => any::<bool>().prop_map(AlarmReport::Suppressed),
         1 => (any::<u32>(), any::<bool>(), any::<u8>(), value()).prop_map(|(cycles, active, severity, value)| AlarmReport::Chattering { cycles, active, severity, value }),

@@ -50,12 +50,12 @@ fn orphaned_notification(number: u64) -> PendingNotification {
         state: String::new(),
         priority: Priority::Critical,
         segment: None,
-        text: String::new(),
+        text: "".into(),
         log_index: u64::MAX,
         at: Timestamp(i64::MAX),
         attempts: u32::MAX,
         next: Timestamp(i64::MIN),
-        error: String::new(),
+        error: "".into(),
         posted: false,
     }
 }

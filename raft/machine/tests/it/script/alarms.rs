@@ -84,7 +84,7 @@ fn parse_report(text: &str) -> Result<AlarmReport, String> {
         "active" => AlarmReport::Active { severity: 1, value: value() },
         "severe" => AlarmReport::Active { severity: 2, value: value() },
         "clear" => AlarmReport::Clear { value: value() },
-        "bad" => AlarmReport::Bad { cause: rest.to_owned() },
+        "bad" => AlarmReport::Bad { cause: rest.into() },
         "good" => AlarmReport::Good,
         "suppressed" => AlarmReport::Suppressed(true),
         "unsuppressed" => AlarmReport::Suppressed(false),

@@ -37,6 +37,10 @@ impl Default for Interpreter {
 }
 
 impl Interpreter {
+    pub(crate) const fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
     /// Runs one command and returns its output.
     pub(crate) fn run(&mut self, command: &str) -> Result<String, String> {
         if let Some(attempted) = command.strip_prefix("who-may ") {

@@ -37,6 +37,9 @@ pub(super) struct AuditRow {
     proof: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<String>,
+    /// The node's current wording of `detail`, if it differs. Only the table shows it, because the hash does not cover it.
+    #[serde(skip)]
+    reworded_detail: Option<String>,
 }
 
 impl AuditRow {
@@ -61,6 +64,7 @@ impl AuditRow {
             hash: non_empty(to_hex(&wire.hash)),
             proof: non_empty(wire.proof),
             from: non_empty(wire.from),
+            reworded_detail: non_empty(wire.reworded_detail),
         }
     }
 
@@ -112,7 +116,7 @@ impl AuditRow {
             actor: self.by.clone(),
             action: self.action.clone(),
             target: self.target.clone(),
-            detail: self.detail.clone(),
+            detail: self.detail.as_str().into(),
             reason: self.reason.clone(),
             before: self.before.clone(),
             after: self.after.clone(),
@@ -159,7 +163,7 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
             &entry.by,
             &entry.action,
             &entry.target,
-            &entry.detail,
+            entry.reworded_detail.as_ref().unwrap_or(&entry.detail),
             &entry.reason,
             refused,
         ])

@@ -284,14 +284,14 @@ mod tests {
             error_of(&row::parse(&lines.join("\n")).expect("rows")).expect("a verification error")
         };
         let changed = edited(&|lines| lines[1] = lines[1].replace("\"ann\"", "\"bob\""));
-        assert!(changed.starts_with("entry 2 is not what was written"), "{changed}");
-        assert_eq!(edited(&|lines| drop(lines.remove(2))), "entry 3 is missing: 4 stands in its place");
-        assert_eq!(edited(&|lines| lines.swap(1, 2)), "entry 2 is missing: 3 stands in its place");
+        assert!(changed.starts_with("entry 2 does not match its hash"), "{changed}");
+        assert_eq!(edited(&|lines| drop(lines.remove(2))), "entry 3 is missing: found entry 4 instead");
+        assert_eq!(edited(&|lines| lines.swap(1, 2)), "entry 2 is missing: found entry 3 instead");
         let forged = edited(&|lines| {
             let before = lines[0].clone();
             lines[0] = before.replace("\"4\"", "\"9\"");
         });
-        assert!(forged.starts_with("entry 1 is not what was written"), "{forged}");
+        assert!(forged.starts_with("entry 1 does not match its hash"), "{forged}");
     }
 
     #[test]
