@@ -203,7 +203,10 @@ fn register_table_errors_are_reported_by_row() {
             "9 Addr: \"40008.0\" may be the register or its bit 0",
         ]
     );
-    assert_eq!(import_errors("Addr,Name,Type\n40001,A,REAL\n40002,B,INT"), ["3 register: holding:101 overlaps a, which occupies 100 to 101"]);
+    assert_eq!(
+        import_errors("Addr,Name,Type\n40001,A,REAL\n40002,B,INT"),
+        ["3 register: holding:101 overlaps a, which occupies 100 to 101"]
+    );
     assert_eq!(import_errors("Register,Address,Name\n40001,0,A"), ["1 Address: is a second register column"]);
     let foreign = import_errors("Kühler KT-5;;\nRegister;Bezeichnung;Datentyp\n40001;Sollwert;INT16");
     assert!(foreign.iter().any(|error| error == "2 name: no column was recognized for this key"), "{foreign:?}");
