@@ -21,7 +21,7 @@ const ANONYMOUS_URI: &str = "urn:labkeeper:client";
 pub(super) fn fingerprint(chain: &[u8]) -> String {
     let own = x509_parser::parse_x509_certificate(chain).map_or(chain, |(rest, _)| &chain[..chain.len() - rest.len()]);
     let digest = ring::digest::digest(&ring::digest::SHA256, own);
-    std::iter::once("sha256:".to_owned()).chain(digest.as_ref().iter().map(|byte| format!("{byte:02x}"))).collect()
+    format!("sha256:{}", hex::encode(digest))
 }
 
 /// Generates a self-signed client certificate. Returns it with its key in PEM, and alone in DER. It takes up to a few seconds.

@@ -1,6 +1,6 @@
 //! The site's certificate authority (CA). It uses ECDSA P-256, and is valid from 2020 to 2099 regardless of the clock at its creation.
 
-use crate::fingerprint::{Fingerprint, hex};
+use crate::fingerprint::Fingerprint;
 use crate::{KeyError, random};
 use labkeeper_proto::v1::AuthorityKeys;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, date_time_ymd};
@@ -60,7 +60,7 @@ pub(crate) fn issuer(authority: &AuthorityKeys) -> Result<Issuer<'static, KeyPai
 /// The name is a stored format: certificates that are signed years later must use it as their issuer name.
 fn params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, format!("Labkeeper site {}", hex(&Fingerprint::of(key.der_bytes()).0[..8])));
+    params.distinguished_name.push(DnType::CommonName, format!("Labkeeper site {}", hex::encode(&Fingerprint::of(key.der_bytes()).0[..8])));
     (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2099, 12, 31));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -1,7 +1,7 @@
 //! Issues and parses a node's certificate: its identity, its host names, and when it needs renewal. The caller supplies the time.
 
 use crate::authority;
-use crate::fingerprint::{Fingerprint, hex};
+use crate::fingerprint::Fingerprint;
 use crate::{KeyError, random};
 use labkeeper_model::{NodeId, Timestamp};
 use labkeeper_proto::v1::AuthorityKeys;
@@ -39,7 +39,7 @@ pub(crate) fn issue(ca: &AuthorityKeys, subject: &Subject<'_>, now: Timestamp) -
     names.sort();
     names.dedup();
     let mut params = CertificateParams::new(names).map_err(KeyError::unusable)?;
-    let uri = format!("labkeeper://{}/node/{}", hex(subject.site), subject.node);
+    let uri = format!("labkeeper://{}/node/{}", hex::encode(subject.site), subject.node);
     params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(KeyError::unusable)?));
     params.distinguished_name.push(DnType::CommonName, format!("Labkeeper node {}", subject.node));
     params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds(now).saturating_sub(BACKDATED_S));

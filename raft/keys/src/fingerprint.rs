@@ -21,7 +21,3 @@ impl fmt::Display for Fingerprint {
         f.write_str(&self.0.map(|byte| format!("{byte:02X}")).join(":"))
     }
 }
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

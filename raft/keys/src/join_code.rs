@@ -2,8 +2,9 @@
 //! prefix of a CA's fingerprint. The secret may be sent only to nodes of that CA. A checksum distinguishes a copying mistake from a code
 //! that the site does not know.
 
-use crate::fingerprint::{Fingerprint, hex};
+use crate::fingerprint::Fingerprint;
 use crate::{KeyError, random};
+use hex::FromHex as _;
 use labkeeper_model::ErrorCode;
 use std::fmt;
 use std::str::FromStr;
@@ -44,7 +45,7 @@ impl JoinCode {
 impl fmt::Display for JoinCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let code_bytes = [self.secret, self.pin].concat();
-        write!(f, "{PREFIX}{}{:08x}", hex(&code_bytes), crc32fast::hash(&code_bytes))
+        write!(f, "{PREFIX}{}{:08x}", hex::encode(&code_bytes), crc32fast::hash(&code_bytes))
     }
 }
 
@@ -66,7 +67,7 @@ impl FromStr for JoinCode {
         if count != DIGITS {
             return Err(garbled(format!("the code has {count} characters after {PREFIX}, not {DIGITS}")));
         }
-        let parse_16_bytes = |at: usize| Some(u128::from_str_radix(digits.get(at..at + 32)?, 16).ok()?.to_be_bytes());
+        let parse_16_bytes = |at: usize| <[u8; 16]>::from_hex(digits.get(at..at + 32)?).ok();
         let code = parse_16_bytes(0).zip(parse_16_bytes(32)).map(|(secret, pin)| Self { secret, pin });
         code.filter(|code| code.to_string() == text)
             .ok_or_else(|| garbled("a character of the code is wrong: its checksum does not match".into()))

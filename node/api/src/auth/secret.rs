@@ -26,7 +26,7 @@ pub(crate) fn random() -> [u8; RANDOM_BYTES] {
 }
 
 fn with_prefix(prefix: &str) -> String {
-    std::iter::once(prefix.to_owned()).chain(random().map(|byte| format!("{byte:02x}"))).collect()
+    format!("{prefix}{}", hex::encode(random()))
 }
 
 /// Returns the API token or session token that `text` starts with, if any.

@@ -1,42 +1,20 @@
-//! Compares two texts line by line, by their longest common subsequence.
+//! Compares two texts line by line.
+
+use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
 /// The number of unchanged lines around a change. Three reach from most keys to the head of their card.
 const CONTEXT: usize = 3;
-/// Maximum product of the two line counts. Its table takes 50 MB. Longer texts are shown as removed and added in full.
-const CELLS_MAX: usize = 25_000_000;
 
 /// Returns the changed lines with `-` or `+` in front, and the lines around them. `...` stands for omitted lines.
 pub(super) fn changed_lines(old: &str, new: &str) -> Vec<String> {
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    if old.len().saturating_mul(new.len()) > CELLS_MAX {
-        return old.iter().map(|line| format!("-{line}")).chain(new.iter().map(|line| format!("+{line}"))).collect();
-    }
-    // `common[i][j]` is the length of the longest common subsequence of `old[i..]` and `new[j..]`.
-    let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
-    for (i, old_line) in old.iter().enumerate().rev() {
-        for (j, new_line) in new.iter().enumerate().rev() {
-            common[i][j] =
-                if old_line == new_line { common[i + 1][j + 1].saturating_add(1) } else { common[i + 1][j].max(common[i][j + 1]) };
-        }
-    }
-    let (mut i, mut j) = (0, 0);
-    let mut lines: Vec<(char, &str)> = vec![];
-    while i < old.len() || j < new.len() {
-        if old.get(i) == new.get(j) {
-            lines.push((' ', old[i]));
-            (i, j) = (i + 1, j + 1);
-        } else if j == new.len() || (i < old.len() && common[i + 1][j] >= common[i][j + 1]) {
-            lines.push(('-', old[i]));
-            i += 1;
-        } else {
-            lines.push(('+', new[j]));
-            j += 1;
-        }
-    }
+    // This variant of Myers' algorithm bounds its own search. It needs no deadline, which would make the result depend on the host's speed.
+    let operations = capture_diff_slices(Algorithm::Myers, &old, &new);
+    let lines: Vec<_> = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new)).collect();
     let mut shown: Vec<String> = vec![];
-    for (at, (sign, line)) in lines.iter().enumerate() {
-        if lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)].iter().any(|(near, _)| *near != ' ') {
-            shown.push(format!("{sign}{line}"));
+    for (at, line) in lines.iter().enumerate() {
+        if lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)].iter().any(|near| near.tag() != ChangeTag::Equal) {
+            shown.push(format!("{}{}", line.tag(), line.value()));
         } else if shown.last().is_none_or(|last| last != "...") {
             shown.push("...".to_owned());
         }

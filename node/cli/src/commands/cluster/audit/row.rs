@@ -4,6 +4,7 @@
 use crate::error::CliError;
 use crate::output::row;
 use crate::output::value;
+use hex::FromHex as _;
 use labkeeper_machine::AuditEntry;
 use labkeeper_machine::chain::{GENESIS, Hash, hash_of};
 use labkeeper_model::csv_escape::escape_cell;
@@ -60,8 +61,8 @@ impl AuditRow {
             reason: wire.reason,
             command_id: non_empty(wire.command_id),
             refused: non_empty(wire.refused),
-            hash_before: to_hex(hash_before),
-            hash: non_empty(to_hex(&wire.hash)),
+            hash_before: hex::encode(hash_before),
+            hash: non_empty(hex::encode(&wire.hash)),
             proof: non_empty(wire.proof),
             from: non_empty(wire.from),
             reworded_detail: non_empty(wire.reworded_detail),
@@ -98,7 +99,7 @@ impl AuditRow {
     /// # Errors
     /// Fails if `hash_before` is not a valid hash.
     pub(super) fn previous_hash(&self) -> Result<Hash, String> {
-        from_hex(&self.hash_before).ok_or_else(|| format!("entry {}: hash_before is not a valid hash", self.number))
+        Hash::from_hex(&self.hash_before).map_err(|_| format!("entry {}: hash_before is not a valid hash", self.number))
     }
 
     /// Converts the row back to an audit entry, so that its hash can be computed.
@@ -124,7 +125,7 @@ impl AuditRow {
             from: self.from.clone().unwrap_or_default(),
             command_id: self.command_id.as_ref().map(|id| CommandId::parse(id).ok_or_else(|| invalid("command_id", id))).transpose()?,
             refused: self.refused.as_ref().map(|text| code(text).ok_or_else(|| invalid("refused", text))).transpose()?,
-            hash: self.hash.as_ref().map(|hash| from_hex(hash).ok_or_else(|| invalid("hash", hash))).transpose()?,
+            hash: self.hash.as_ref().map(|hash| Hash::from_hex(hash).map_err(|_| invalid("hash", hash))).transpose()?,
         })
     }
 }
@@ -134,22 +135,6 @@ fn escape(text: &str) -> String {
     let is_number =
         text.strip_prefix('-').is_some_and(|digits| !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit() || c == '.'));
     if is_number { text.to_owned() } else { escape_cell(text) }
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Hash> {
-    let digits = text.as_bytes();
-    let mut hash = GENESIS;
-    if digits.len() != 2 * hash.len() {
-        return None;
-    }
-    for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(hash)
 }
 
 /// Returns the entries as table rows, starting with the header.
