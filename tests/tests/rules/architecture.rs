@@ -234,7 +234,7 @@ const EXTERNAL_DEPENDENCY_LIMITS: &[(&str, &[&str], &str)] = &[
     ("labkeeper-ownership", &[], "like the state machine, its decisions must depend only on its arguments"),
     (
         "labkeeper-history",
-        &["crc32fast", "humantime", "prost", "zstd"],
+        &["crc32fast", "csv", "humantime", "prost", "zstd"],
         "tests replay years of readings through it, quickly and deterministically",
     ),
     ("labkeeper-detect", &[], "tests replay an hour of readings through it, quickly and deterministically"),

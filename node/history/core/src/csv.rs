@@ -3,10 +3,10 @@
 //! In aggregated history, a row without a value marks a gap, so that a plot does not draw a line through it.
 
 use crate::wire::{Row, rows};
+use csv::Writer;
 use labkeeper_model::csv_escape::escape_cell;
 use labkeeper_model::{BadReason, Quality};
 use labkeeper_proto::v1;
-use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -38,25 +38,25 @@ impl Formatter {
 
     /// Returns the CSV lines of the next message, or `None` if its columns are inconsistent.
     pub fn lines(&mut self, message: &v1::TagHistory) -> Option<String> {
-        let (tag, unit) = (&message.tag, quoted(&escape_cell(&message.unit)));
+        let (tag, unit) = (&message.tag, escape_cell(&message.unit));
         if self.tag != *tag {
             let gaps = message.gaps.iter().map(|gap| gap.from_unix_ms..gap.to_unix_ms).collect();
             *self = Self { tag: tag.clone(), gaps, ..Self::new(self.is_aggregated) };
         }
         let shows_gaps = self.is_aggregated || message.interval_ms > 0;
-        let mut lines = String::new();
-        // Writing into a String cannot fail.
+        let mut lines = Writer::from_writer(vec![]);
         for Row { time_ms, value, min_max, text, quality } in rows(message)? {
             if shows_gaps && let Some(gap_ms) = self.gap_before(time_ms) {
-                let _ = writeln!(lines, "{tag},{},,{unit},,,{}", format_time(gap_ms), Quality::Bad(BadReason::NoValue));
+                let no_value = Quality::Bad(BadReason::NoValue).to_string();
+                write_row(&mut lines, [tag.as_str(), &format_time(gap_ms), "", &unit, "", "", &no_value]);
             }
             self.end_ms = Some(time_ms.saturating_add_unsigned(message.interval_ms.max(1)));
             let format_number = |number: f64| if number.is_nan() { String::new() } else { number.to_string() };
-            let value = text.map_or_else(|| format_number(value), |text| quoted(&escape_cell(text)));
+            let value = text.map_or_else(|| format_number(value), escape_cell);
             let (min, max) = min_max.map_or_else(Default::default, |(min, max)| (format_number(min), format_number(max)));
-            let _ = writeln!(lines, "{tag},{},{value},{unit},{min},{max},{quality}", format_time(time_ms));
+            write_row(&mut lines, [tag, &format_time(time_ms), &value, &unit, &min, &max, &quality.to_string()]);
         }
-        Some(lines)
+        Some(into_text(lines))
     }
 
     /// Returns the first time between the previous row and `time_ms` that lies in a gap.
@@ -75,8 +75,12 @@ pub fn format_time(unix_ms: i64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + since).to_string()
 }
 
-pub(crate) fn quoted(text: &str) -> String {
-    if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.to_owned() }
+pub(crate) fn write_row(lines: &mut Writer<Vec<u8>>, cells: impl IntoIterator<Item: AsRef<[u8]>>) {
+    lines.write_record(cells).expect("the rows of a table have the same length, and writing to memory cannot fail");
+}
+
+pub(crate) fn into_text(lines: Writer<Vec<u8>>) -> String {
+    String::from_utf8(lines.into_inner().expect("writing to memory cannot fail")).expect("the cells are text")
 }
 
 #[cfg(test)]

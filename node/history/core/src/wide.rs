@@ -3,13 +3,14 @@
 //! A cell has the tag's latest value at the row's time. It is empty from a bad sample or the start of a gap until the next usable sample.
 //! Python's `History.wide` follows the same rule.
 
-use crate::csv::{format_time, quoted};
+use crate::csv::{format_time, into_text, write_row};
 use crate::series::Series;
 use crate::wire;
+use csv::Writer;
 use labkeeper_model::csv_escape::escape_cell;
 use labkeeper_model::{ErrorCode, Quality};
 use labkeeper_proto::v1;
-use std::fmt::Write as _;
+use std::iter::{from_fn, once};
 use std::ops::Range;
 
 /// The size at which a chunk of CSV text ends. Formatting it takes about a millisecond.
@@ -174,37 +175,27 @@ impl WideTable {
     /// Returns the table as chunks of CSV text. The header names each column as `tag [unit]`, which `history import` reads back.
     pub fn into_csv(self) -> impl Iterator<Item = String> {
         let name = |column: &Column| match column.unit.as_deref() {
-            None | Some("") => format!(",{}", quoted(&escape_cell(&column.tag))),
-            Some(unit) => format!(",{}", quoted(&escape_cell(&format!("{} [{unit}]", column.tag)))),
+            None | Some("") => escape_cell(&column.tag),
+            Some(unit) => escape_cell(&format!("{} [{unit}]", column.tag)),
         };
-        let header = format!("time{}\n", self.columns.iter().map(name).collect::<String>());
+        let mut header = Writer::from_writer(vec![]);
+        write_row(&mut header, once("time".to_owned()).chain(self.columns.iter().map(name)));
         let mut times = self.times();
-        std::iter::once(header).chain(std::iter::from_fn(move || {
-            let mut chunk = String::new();
+        once(into_text(header)).chain(from_fn(move || {
+            let mut chunk = Writer::from_writer(vec![]);
             for time_ms in times.by_ref() {
-                self.write_row(time_ms, &mut chunk);
-                if chunk.len() >= CHUNK_BYTES {
+                let cell = |column: &Column| match column.cell_at(time_ms) {
+                    Some(Cell::Number(number)) => number.to_string(),
+                    Some(Cell::Text(text)) => escape_cell(text),
+                    None => String::new(),
+                };
+                write_row(&mut chunk, once(format_time(time_ms)).chain(self.columns.iter().map(cell)));
+                if chunk.get_ref().len() >= CHUNK_BYTES {
                     break;
                 }
             }
-            (!chunk.is_empty()).then_some(chunk)
+            Some(into_text(chunk)).filter(|text| !text.is_empty())
         }))
-    }
-
-    fn write_row(&self, time_ms: i64, out: &mut String) {
-        out.push_str(&format_time(time_ms));
-        for column in &self.columns {
-            out.push(',');
-            match column.cell_at(time_ms) {
-                Some(Cell::Number(number)) => {
-                    // Writing into a String cannot fail.
-                    let _ = write!(out, "{number}");
-                }
-                Some(Cell::Text(text)) => out.push_str(&quoted(&escape_cell(text))),
-                None => {}
-            }
-        }
-        out.push('\n');
     }
 }
 
