@@ -1,20 +1,15 @@
-//! Starts TLS with a broker, and verifies its certificate.
-//!
-//! The certificate must be signed by a trusted CA, or be one of the trusted certificates itself. The second case covers a self-signed
-//! certificate from `openssl req -x509`, which has the CA flag. In both cases, it must be valid now and for the broker's name.
+//! Starts TLS with a broker, and verifies its certificate's issuer, validity period and name.
 
 use crate::driver::DriverError;
+use labkeeper_host::tls::{Verification, Verifier};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{CertificateError, Error};
 
 /// Starts TLS on a connection to the broker at `host:port`. Trusts the certificates in `ca_file`, or else those of the host.
 pub(super) async fn connect(broker: &str, stream: TcpStream, ca_file: Option<PathBuf>) -> Result<TlsStream<TcpStream>, DriverError> {
@@ -26,14 +21,11 @@ pub(super) async fn connect(broker: &str, stream: TcpStream, ca_file: Option<Pat
     };
     let host = broker.rsplit_once(':').map_or(broker, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(|cause| tls_error(&cause))?;
-    let verifier = tokio::task::spawn_blocking(|| BrokerVerifier::load(ca_file))
+    let verifier = tokio::task::spawn_blocking(|| load_verifier(ca_file))
         .await
         .map_err(|cause| tls_error(&cause))?
         .map_err(|cause| tls_error(&cause))?;
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider())).with_safe_default_protocol_versions();
-    let config =
-        config.map_err(|cause| tls_error(&cause))?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|cause| {
+    TlsConnector::from(Arc::new(verifier.into_config())).connect(name, stream).await.map_err(|cause| {
         if !needs_new_certificate(&cause) {
             return tls_error(&cause);
         }
@@ -51,78 +43,29 @@ fn needs_new_certificate(error: &io::Error) -> bool {
     matches!(cause, CertificateError::Other(_) | CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
 }
 
-#[derive(Debug)]
-struct BrokerVerifier {
-    standard: Arc<WebPkiServerVerifier>,
-    trusted: Vec<CertificateDer<'static>>,
+fn load_verifier(file: Option<PathBuf>) -> Result<Verifier, String> {
+    let loaded = match file {
+        Some(file) => rustls_native_certs::load_certs_from_paths(Some(&file), None),
+        None => rustls_native_certs::load_native_certs(),
+    };
+    let verifier = Verifier::new(Verification::IssuerAndHost, loaded.certs, is_tolerated);
+    if !verifier.has_roots() {
+        return Err(loaded.errors.first().map_or_else(|| "no trusted certificate was found".to_owned(), ToString::to_string));
+    }
+    Ok(verifier)
 }
 
-impl BrokerVerifier {
-    fn load(file: Option<PathBuf>) -> Result<Self, String> {
-        let loaded = match file {
-            Some(file) => rustls_native_certs::load_certs_from_paths(Some(&file), None),
-            None => rustls_native_certs::load_native_certs(),
-        };
-        let first_error = loaded.errors.first().map(ToString::to_string);
-        Self::new(loaded.certs).ok_or_else(|| first_error.unwrap_or_else(|| "no trusted certificate was found".to_owned()))
-    }
-
-    /// Returns `None` if none of the certificates can be parsed.
-    fn new(trusted: Vec<CertificateDer<'static>>) -> Option<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(crypto::ring::default_provider()));
-        Some(Self { standard: builder.build().ok()?, trusted })
-    }
-}
-
-impl ServerCertVerifier for BrokerVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let is_trusted = self.trusted.iter().any(|trusted| trusted[..] == certificate[..]);
-        match self.standard.verify_server_cert(certificate, chain, name, ocsp_response, now) {
-            // The validity period is checked before the CA flag and the issuer, so an expired certificate has a different error.
-            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer)) if is_trusted => {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.standard.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.standard.supported_verify_schemes()
-    }
+/// A certificate that is itself trusted may have the CA flag or an unknown issuer.
+fn is_tolerated(error: &Error) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+    use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
+    use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
     /// Creates a self-signed certificate with the CA flag.
     fn self_signed(name: &str, last_year: i32) -> CertificateDer<'static> {
@@ -136,7 +79,7 @@ mod tests {
     fn self_signed_certificate_is_accepted_only_if_it_is_trusted_current_and_for_this_name() {
         let [good, expired, misnamed, untrusted] =
             [("broker", 4000), ("broker", 2001), ("other", 4000), ("broker", 4000)].map(|(name, year)| self_signed(name, year));
-        let verifier = BrokerVerifier::new(vec![good.clone(), expired.clone(), misnamed.clone()]).unwrap();
+        let verifier = Verifier::new(Verification::IssuerAndHost, vec![good.clone(), expired.clone(), misnamed.clone()], is_tolerated);
         let name = ServerName::try_from("broker").unwrap();
         // `Err(true)` means that the error message asks for a new certificate.
         let verdicts = [good, expired, misnamed, untrusted].map(|certificate| {

@@ -1,4 +1,4 @@
-//! The host's services for a Labkeeper process: clocks, shutdown signals, logging and name look-ups.
+//! The host's services for a Labkeeper process: clocks, shutdown signals, logging, name look-ups and certificate checks.
 
 mod blocking;
 pub mod clock;
@@ -9,6 +9,7 @@ pub mod resolver;
 mod signal;
 mod start_error;
 pub mod tail;
+pub mod tls;
 
 pub use blocking::ThreadLimit;
 pub use disk::slowest_sync;

@@ -126,3 +126,17 @@ async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site()
     wait_for_sink_error(&cluster, "the database has the history of another site").await?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn sink_connects_if_its_url_requires_channel_binding() -> anyhow::Result<()> {
+    let database = Postgres::start().await?;
+    database.enable_tls()?;
+    let passwords = tempfile::NamedTempFile::new()?;
+    std::fs::write(passwords.path(), format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")))?;
+    let sink = format!("[sinks.archive]\npostgres = \"{}?sslmode=require&channel_binding=require\"\n", database.url());
+    let setup = Setup::new(1, Lab::for_nodes(1)?.text(&sink));
+    let cluster = setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())).start().await?;
+    wait::until("the sink to create its tables", wait::SOON, || async { database.query("select 1 from labkeeper_positions").map(drop) })
+        .await?;
+    cluster.finish()
+}

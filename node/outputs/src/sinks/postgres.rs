@@ -9,7 +9,7 @@
 
 use super::columns::Columns;
 use super::follow::{SampleReader, SinkTarget, follow};
-use super::postgres_tls::Connector;
+use super::postgres_tls::{connector, describe_connect_error};
 use super::sslmode::{self, TlsOptions};
 use super::{Sink, pgpass};
 use crate::errors::describe_error;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{ChannelBinding, Host, SslMode};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Config, Error, Transaction};
@@ -95,14 +95,18 @@ pub(super) async fn run(sink: &Sink) -> Result<(), String> {
 
 /// Makes the connection attempts that `sslmode` asks for. Returns the client, and the task that runs its connection.
 async fn connect(mut config: Config, tls: TlsOptions) -> Result<(Client, AbortOnDropHandle<Result<(), Error>>), String> {
-    let connector = Connector::new(&tls).await?;
+    let connector = connector(&tls).await?;
+    // Channel binding fails behind a proxy that has its own certificate, so it is used only if the URL requires it.
+    if config.get_channel_binding() == ChannelBinding::Prefer {
+        config.channel_binding(ChannelBinding::Disable);
+    }
     let mut message = String::new();
     for mode in tls.attempts {
         config.ssl_mode(mode);
         let attempt = timeout(2 * CONNECT_TIMEOUT, config.connect(connector.clone())).await;
         let reason = match attempt.map_err(|_| "timed out connecting to the database")? {
             Ok((client, connection)) => return Ok((client, AbortOnDropHandle::new(tokio::spawn(connection)))),
-            Err(error) => describe_error(error),
+            Err(error) => describe_connect_error(&error),
         };
         let with = if mode == SslMode::Disable { "without" } else { "with" };
         message = if message.is_empty() || message == reason { reason } else { format!("{message}; {with} TLS: {reason}") };

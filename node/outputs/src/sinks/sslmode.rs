@@ -2,20 +2,10 @@
 //!
 //! `tokio-postgres` knows only three of the six modes and no root certificate, so both parameters are removed from its URL.
 
+use labkeeper_host::tls::Verification;
 use percent_encoding::percent_decode_str;
 use std::path::PathBuf;
 use tokio_postgres::config::SslMode;
-
-/// The checks of the server's certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verification {
-    /// Any certificate is accepted.
-    Off,
-    /// A trusted CA must have issued the certificate.
-    Issuer,
-    /// The certificate must also name the host.
-    IssuerAndHost,
-}
 
 /// How a connection is secured.
 #[derive(Debug, PartialEq, Eq)]
