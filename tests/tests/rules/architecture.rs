@@ -9,7 +9,7 @@
 //!          |    \  ui  /       |
 //!       machine  proto         |
 //!   alarm, expression          |
-//!          +------ model ------+   no dependencies at all
+//!          +------ model ------+   no workspace dependencies
 //! ```
 
 use labkeeper_tests::repo::{self, manifest, text};
@@ -223,7 +223,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
 
 /// Crates with few or no external dependencies: `(crate, the external crates it may depend on, reason)`.
 const EXTERNAL_DEPENDENCY_LIMITS: &[(&str, &[&str], &str)] = &[
-    ("labkeeper-model", &[], "the domain types must not depend on a transport or serialization library"),
+    ("labkeeper-model", &["ipnet"], "the domain types must not depend on a transport or serialization library"),
     ("labkeeper-alarm", &[], "it is part of the state machine, so the same rule applies"),
     ("labkeeper-expression", &[], "the state machine validates expressions, so this crate must be pure too"),
     (

@@ -2,6 +2,7 @@
 
 use super::keys::kinds::*;
 use crate::Name;
+use ipnet::Ipv4Net;
 use std::fmt;
 use std::net::Ipv4Addr;
 
@@ -34,7 +35,7 @@ impl EpicsPublish {
     /// Returns the rule for a client. If several rules contain its address, the one with the smallest network applies.
     #[must_use]
     pub fn client(&self, address: Ipv4Addr) -> Option<&EpicsClient> {
-        self.clients.iter().filter(|client| client.from.contains(address)).max_by_key(|client| client.from.prefix_bits)
+        self.clients.iter().filter(|client| client.from.contains(address)).max_by_key(|client| client.from.0.prefix_len())
     }
 }
 
@@ -68,30 +69,27 @@ impl fmt::Display for EpicsClient {
 
 /// An IPv4 network, or a single host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Network {
-    address: Ipv4Addr,
-    prefix_bits: u8,
-}
+pub struct Network(Ipv4Net);
 
 impl Network {
     /// Parses `10.2.0.0/24` or `10.2.0.7`. Refuses `10.2.0.7/24`, which may mean either the host or its network.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').unwrap_or((text, "32"));
-        let network = Self { address: address.parse().ok()?, prefix_bits: bits.parse().ok().filter(|bits| *bits <= 32)? };
-        network.contains(network.address).then_some(network)
+        // The parser of `Ipv4Net` would accept `010.2.0.0`, which other programs read as octal.
+        let network = Ipv4Net::new(address.parse().ok()?, bits.parse().ok()?).ok()?;
+        (network == network.trunc()).then_some(Self(network))
     }
 
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
-        let mask = u32::MAX.checked_shl(32 - u32::from(self.prefix_bits)).unwrap_or(0);
-        address.to_bits() & mask == self.address.to_bits()
+        self.0.contains(&address)
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.prefix_bits == 32 { self.address.fmt(f) } else { write!(f, "{}/{}", self.address, self.prefix_bits) }
+        if self.0.prefix_len() == 32 { self.0.addr().fmt(f) } else { write!(f, "{}/{}", self.0.addr(), self.0.prefix_len()) }
     }
 }
 
@@ -131,7 +129,7 @@ mod tests {
         for text in ["10.2.0.0/24", "10.2.0.7", "0.0.0.0/0"] {
             assert_eq!(Network::parse(text).map(|network| network.to_string()).as_deref(), Some(text));
         }
-        for text in ["10.2.0.7/24", "10.2.0.0/33", "10.2.0", "hutch", "::1", ""] {
+        for text in ["10.2.0.7/24", "10.2.0.0/33", "010.2.0.0/24", "10.2.0", "hutch", "::1", ""] {
             assert_eq!(Network::parse(text), None, "{text}");
         }
     }
