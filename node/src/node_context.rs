@@ -217,7 +217,7 @@ impl NodeContext {
 
     pub(crate) async fn http(self, ctx: Context) -> Result<(), ChildError> {
         let services = self.services(ctx.token());
-        let state = HttpState { metrics: Arc::new(Metrics::new(&services)), services, find_ui_file };
+        let state = HttpState { metrics: Arc::new(Metrics::new(&services)), services: Arc::new(services), find_ui_file };
         let mut serving = vec![];
         for (port_kind, listener) in &self.listeners.http {
             let runtime =

@@ -1,4 +1,4 @@
-//! The protobuf codec of all generated clients and servers. It differs from tonic's only in the initial size of its buffers.
+//! The protobuf codec of all clients and servers. It differs from tonic's only in the initial size of its buffers.
 
 use prost::Message;
 use std::marker::PhantomData;
@@ -10,7 +10,8 @@ const BUFFER_BYTES: usize = 1024;
 /// A stream sends its encoded messages once they have this size. It is tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;
 
-pub(crate) struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
+/// Encodes `T` and decodes `U`.
+pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for SmallBufferCodec<T, U> {
     fn default() -> Self {

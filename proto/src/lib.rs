@@ -6,7 +6,9 @@
 #![warn(missing_docs)]
 
 mod call;
-mod codec;
+// For the node's own servers. It is not part of the public interface.
+#[doc(hidden)]
+pub mod codec;
 pub mod convert;
 
 pub use call::Call;

@@ -1,11 +1,15 @@
 //! Cluster membership: initializes a site, adds and removes nodes, and transfers leadership. Leader-only steps are forwarded to the leader.
 
 use super::wire::{cluster_error, key_error};
+use crate::auth::caller;
+use crate::commit::authorize_via_log;
 use crate::error::ApiError;
+use crate::services::Services;
 use labkeeper_keys::{ConnectionInfo, Fingerprint, JoinCode};
 use labkeeper_machine::FeatureLevel;
 use labkeeper_machine::cluster::keys::JoinTicket;
 use labkeeper_machine::log_command::NodeInfo;
+use labkeeper_model::access::Permission;
 use labkeeper_model::{CommandId, ErrorCode, Name, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
@@ -17,6 +21,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+/// The stages of a join, as they are reached.
+pub type JoinStages = ReceiverStream<Result<v1::JoinClusterResponse, Status>>;
 /// A client for the leader's peer service.
 type LeaderClient = PeerServiceClient<Channel>;
 
@@ -28,7 +34,41 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// client.
 const JOIN_QUEUE_LEN: usize = 4;
 
-/// The membership service behind the gRPC handlers.
+pub async fn status(services: &Services, request: v1::GetClusterStatusRequest) -> Result<v1::GetClusterStatusResponse, ApiError> {
+    Ok(services.status.cluster_status(request.why))
+}
+
+/// Initializes a site with this node as its first voter.
+///
+/// # Errors
+/// Fails if the node already belongs to a site.
+pub async fn init(services: &Services, _: v1::InitClusterRequest) -> Result<v1::InitClusterResponse, ApiError> {
+    let identity = services.cluster.initialize(services.membership.me.clone()).await.map_err(cluster_error)?;
+    Ok(v1::InitClusterResponse { node_id: identity.node_id.0, site_id: CommandId(identity.site_id).to_string() })
+}
+
+pub async fn join(services: &Services, request: v1::JoinClusterRequest) -> Result<JoinStages, ApiError> {
+    Ok(services.membership.join_or_replace(request, None))
+}
+
+pub async fn leave(services: &Services, request: v1::LeaveClusterRequest) -> Result<v1::LeaveClusterResponse, Status> {
+    authorize_via_log(&services.cluster, Permission::Admin, "LeaveCluster", &request.node, "").await?;
+    services.cluster.read(|machine| crate::voters::check_removal(machine, &request))?;
+    services.membership.leave(&request.node, &caller().name(&request.actor)).await?;
+    Ok(v1::LeaveClusterResponse {})
+}
+
+pub async fn transfer_leader(services: &Services, request: v1::TransferLeaderRequest) -> Result<v1::TransferLeaderResponse, Status> {
+    authorize_via_log(&services.cluster, Permission::Admin, "TransferLeader", &request.node, "").await?;
+    Ok(services.membership.transfer(&request.node).await?)
+}
+
+pub async fn raise_level(services: &Services, request: v1::RaiseLevelRequest) -> Result<v1::RaiseLevelResponse, Status> {
+    authorize_via_log(&services.cluster, Permission::Admin, "RaiseLevel", "site", "").await?;
+    Ok(v1::RaiseLevelResponse { level: services.membership.raise_level(&caller().name(&request.actor)).await? })
+}
+
+/// Changes the membership, for clients and for other nodes.
 #[derive(Clone)]
 pub struct Membership {
     pub cluster: Cluster,
@@ -37,18 +77,9 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Initializes a site with this node as its first voter.
-    ///
-    /// # Errors
-    /// Fails if the node already belongs to a site.
-    pub async fn init(&self) -> Result<v1::InitClusterResponse, ApiError> {
-        let identity = self.cluster.initialize(self.me.clone()).await.map_err(cluster_error)?;
-        Ok(v1::InitClusterResponse { node_id: identity.node_id.0, site_id: CommandId(identity.site_id).to_string() })
-    }
-
     /// Joins the site of the node at `to` and streams each stage. The join continues if the client disconnects.
     #[must_use]
-    pub fn join(&self, to: String, code: Option<JoinCode>) -> ReceiverStream<Result<v1::JoinClusterResponse, Status>> {
+    pub fn join(&self, to: String, code: Option<JoinCode>) -> JoinStages {
         let (out, stages) = mpsc::channel(JOIN_QUEUE_LEN);
         let membership = self.clone();
         tokio::spawn(async move { membership.join_with_progress(&to, code.as_ref(), &out).await });

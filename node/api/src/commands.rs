@@ -2,6 +2,7 @@
 
 use crate::commit::{ProposalSlot, Proposals};
 use crate::error::ApiError;
+use crate::services::Services;
 use crate::timeouts::COMMIT_TIMEOUT;
 use crate::{arguments, request, wire};
 use labkeeper_expression::Unit;
@@ -20,13 +21,34 @@ const LIST_MAX: usize = 1_000;
 /// Commands returned if the client sets no limit.
 const LIST_DEFAULT: usize = 100;
 
-/// Applies the default and the maximum to a requested number of commands.
-#[must_use]
-pub fn list_limit(requested: u32) -> usize {
-    if requested == 0 { LIST_DEFAULT } else { (requested as usize).min(LIST_MAX) }
+/// See [`Commands::set`].
+pub async fn set(services: &Services, request: v1::SetSetpointRequest) -> Result<v1::SetSetpointResponse, ApiError> {
+    Ok(v1::SetSetpointResponse { command: Some(services.commands.set(request).await?) })
 }
 
-/// The command service behind the gRPC and HTTP handlers.
+/// See [`Commands::run`].
+pub async fn run(services: &Services, request: v1::RunActionRequest) -> Result<v1::RunActionResponse, ApiError> {
+    Ok(v1::RunActionResponse { command: Some(services.commands.run(request).await?) })
+}
+
+/// See [`Commands::cancel`].
+pub async fn cancel(services: &Services, request: v1::CancelCommandRequest) -> Result<v1::CancelCommandResponse, ApiError> {
+    Ok(v1::CancelCommandResponse { command: Some(services.commands.cancel(request).await?) })
+}
+
+/// See [`Commands::get`].
+pub async fn get(services: &Services, request: v1::GetCommandRequest) -> Result<v1::GetCommandResponse, ApiError> {
+    Ok(v1::GetCommandResponse { command: Some(services.commands.get(request).await?) })
+}
+
+/// Returns the latest commands, newest first.
+pub async fn list(cluster: &Proposals, request: v1::ListCommandsRequest) -> Result<v1::ListCommandsResponse, ApiError> {
+    let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
+    let commands = cluster.read(|machine| machine.recent_commands().take(limit).map(|record| wire::command(machine, record)).collect());
+    Ok(v1::ListCommandsResponse { commands })
+}
+
+/// The command service of the API and the EPICS servers.
 #[derive(Clone)]
 pub struct Commands {
     cluster: Proposals,
@@ -131,12 +153,6 @@ impl Commands {
         }
         let record = record.ok_or_else(|| ApiError::new(ErrorCode::UnknownCommand, format!("no command {id} is known")))?;
         Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
-    }
-
-    /// Returns the latest commands, newest first.
-    #[must_use]
-    pub fn list(&self, limit: usize) -> Vec<v1::Command> {
-        self.cluster.read(|machine| machine.recent_commands().take(limit).map(|record| wire::command(machine, record)).collect())
     }
 
     /// Waits until the command reaches the wait level or `until` passes. Returns the command's latest state.

@@ -147,7 +147,7 @@ pub(super) async fn commit_and_wait(proposals: &Proposals, command: LogCommand) 
 ///
 /// # Errors
 /// See [`commit`].
-pub async fn authorize_via_log(
+pub(super) async fn authorize_via_log(
     proposals: &Proposals,
     permission: Permission,
     call: &str,
@@ -161,7 +161,7 @@ pub async fn authorize_via_log(
 ///
 /// # Errors
 /// See [`commit`].
-pub async fn authorize_via_log_at(
+pub(super) async fn authorize_via_log_at(
     proposals: &Proposals,
     permission: Permission,
     access_target: AccessTarget,

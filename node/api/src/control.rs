@@ -11,24 +11,12 @@ use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use std::time::Duration;
 
-/// A control lock operation whose only arguments are a scope, an actor and a reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SimpleControlOp {
-    /// Releases the lock.
-    Release,
-    /// Asks the holder to hand the lock over.
-    Request,
-    /// Takes the lock away from its holder.
-    Break,
-}
-
 /// Lists the control locks that are held, and those that were lost and why.
-#[must_use]
-pub fn list(cluster: &Cluster) -> v1::ListControlResponse {
-    cluster.read(|machine| v1::ListControlResponse {
+pub async fn list(cluster: &Cluster, _: v1::ListControlRequest) -> Result<v1::ListControlResponse, ApiError> {
+    Ok(cluster.read(|machine| v1::ListControlResponse {
         held: machine.control_locks().map(|(scope, control)| control_to_wire(scope, control)).collect(),
         lost: machine.control_losses().map(|(scope, loss)| loss_to_wire(scope, loss)).collect(),
-    })
+    }))
 }
 
 /// Takes the control lock of a scope.
@@ -56,24 +44,28 @@ pub async fn renew(cluster: &Proposals, request: v1::RenewControlRequest) -> Res
     commit_and_respond(cluster, &scope, command).await
 }
 
-/// Releases, requests or breaks a control lock.
+/// Releases the caller's control lock.
+pub async fn release(cluster: &Proposals, request: v1::ControlDeedRequest) -> Result<v1::ControlResponse, ApiError> {
+    run_simple_op(cluster, ControlOp::Give, v1::ControlDeedRequest { reason: String::new(), ..request }).await
+}
+
+/// Asks the holder to hand a control lock over.
+pub async fn request_handover(cluster: &Proposals, request: v1::ControlDeedRequest) -> Result<v1::ControlResponse, ApiError> {
+    run_simple_op(cluster, ControlOp::Ask, request).await
+}
+
+/// Takes a control lock away from its holder.
+pub async fn break_lock(cluster: &Proposals, request: v1::ControlDeedRequest) -> Result<v1::ControlResponse, ApiError> {
+    run_simple_op(cluster, ControlOp::Break, request).await
+}
+
+/// Runs an operation whose only arguments are a scope, an actor and a reason.
 ///
 /// # Errors
 /// Fails if the state machine rejects the operation, the scope does not exist, or no quorum commits it in time.
-pub async fn run_simple_op(
-    cluster: &Proposals,
-    op: SimpleControlOp,
-    request: v1::ControlDeedRequest,
-) -> Result<v1::ControlResponse, ApiError> {
+async fn run_simple_op(cluster: &Proposals, op: ControlOp, request: v1::ControlDeedRequest) -> Result<v1::ControlResponse, ApiError> {
     let scope = parse_scope(&request.scope)?;
-    let target = scope.clone();
-    let actor = request.actor;
-    let reason = request.reason;
-    let command = match op {
-        SimpleControlOp::Release => Operation::Control(target, ControlOp::Give).into_command(RequestOrigin::new(actor, "")),
-        SimpleControlOp::Request => Operation::Control(target, ControlOp::Ask).into_command(RequestOrigin::new(actor, reason)),
-        SimpleControlOp::Break => Operation::Control(target, ControlOp::Break).into_command(RequestOrigin::new(actor, reason)),
-    };
+    let command = Operation::Control(scope.clone(), op).into_command(RequestOrigin::new(request.actor, request.reason));
     commit_and_respond(cluster, &scope, with_request_id(&request.id, command)?).await
 }
 

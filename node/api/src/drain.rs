@@ -13,6 +13,7 @@ use super::request::tag;
 use super::status::takeovers;
 use super::tags::Tags;
 use crate::error::ApiError;
+use crate::services::Services;
 use crate::timeouts::COMMIT_TIMEOUT;
 use labkeeper_machine::{Machine, Operation, PlacementReason, RequestOrigin, TakeoverRecord};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId, TagPath, Value};
@@ -134,21 +135,23 @@ impl Drain {
 ///
 /// # Errors
 /// Fails if the node does not exist or no quorum commits the change in time.
-pub async fn undrain(cluster: &Proposals, request: v1::UndrainNodeRequest) -> Result<(), ApiError> {
+pub async fn undrain(cluster: &Proposals, request: v1::UndrainNodeRequest) -> Result<v1::UndrainNodeResponse, ApiError> {
     let node = cluster.read(|machine| id_of(machine, &request.node))?;
     let command = Operation::SetDraining { node, draining: false }.into_command(RequestOrigin::new(request.actor, request.reason));
-    commit_and_wait(cluster, with_request_id(&request.id, command)?).await.map(drop)
+    commit_and_wait(cluster, with_request_id(&request.id, command)?).await?;
+    Ok(v1::UndrainNodeResponse {})
 }
 
 /// Releases the write hold on a tag, so that it can be written again.
 ///
 /// # Errors
 /// Fails if the tag does not exist, there is no good reading to adopt, or no quorum commits the change in time.
-pub async fn confirm_hold(cluster: &Proposals, tags: &Tags, request: v1::ConfirmHoldRequest) -> Result<(), ApiError> {
+pub async fn confirm_hold(services: &Services, request: v1::ConfirmHoldRequest) -> Result<v1::ConfirmHoldResponse, ApiError> {
     let tag = tag(&request.tag)?;
-    let adopt = request.adopt.then(|| good_reading(tags, &tag)).transpose()?;
+    let adopt = request.adopt.then(|| good_reading(&services.tags, &tag)).transpose()?;
     let command = Operation::ReleaseHold { tag, adopt }.into_command(RequestOrigin::new(request.actor, request.reason));
-    commit_and_wait(cluster, with_request_id(&request.id, command)?).await.map(drop)
+    commit_and_wait(&services.cluster, with_request_id(&request.id, command)?).await?;
+    Ok(v1::ConfirmHoldResponse {})
 }
 
 fn good_reading(tags: &Tags, tag: &TagPath) -> Result<Value, ApiError> {

@@ -1,6 +1,5 @@
 //! The error type of the client API, and the table that maps its codes to gRPC and HTTP statuses.
 
-use axum::response::{IntoResponse, Response};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use std::collections::HashMap;
@@ -25,6 +24,11 @@ impl ApiError {
     #[must_use]
     pub fn to_wire(&self) -> v1::Error {
         v1::Error { code: self.code.to_string(), message: self.message.clone(), remedy: self.code.remedy().to_owned() }
+    }
+
+    #[must_use]
+    pub fn http_status(&self) -> u16 {
+        statuses(self.code).1
     }
 }
 
@@ -134,13 +138,6 @@ impl From<Status> for ApiError {
         let info = status.get_details_error_info();
         let number = info.and_then(|info| info.reason.strip_prefix("LAB")?.parse().ok());
         Self::new(number.and_then(ErrorCode::from_number).unwrap_or(ErrorCode::NodeUnreachable), status.message())
-    }
-}
-
-impl IntoResponse for ApiError {
-    fn into_response(self) -> Response {
-        let status = axum::http::StatusCode::from_u16(statuses(self.code).1).unwrap_or(axum::http::StatusCode::INTERNAL_SERVER_ERROR);
-        (status, axum::Json(self.to_wire())).into_response()
     }
 }
 

@@ -15,10 +15,9 @@ use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 
 /// Lists the state of each interlock.
-#[must_use]
-pub fn list(cluster: &Cluster) -> v1::ListInterlocksResponse {
+pub async fn list(cluster: &Cluster, _: v1::ListInterlocksRequest) -> Result<v1::ListInterlocksResponse, ApiError> {
     let interlocks = cluster.read(|machine| machine.interlocks().map(|(name, state)| status_to_wire(name, &state)).collect());
-    v1::ListInterlocksResponse { interlocks }
+    Ok(v1::ListInterlocksResponse { interlocks })
 }
 
 /// Resets a latched interlock.
@@ -59,7 +58,7 @@ pub async fn restore(cluster: &Proposals, request: v1::RestoreInterlockRequest) 
 ///
 /// # Errors
 /// Fails if the tag path is malformed.
-pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
+pub async fn explain(tags: &Tags, request: v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
     let tag = tag(&request.tag)?;
     let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &crate::auth::caller().name(&request.actor)));
     reasons.extend(tags.cluster.read(|machine| crate::computed::explanation(machine.site(), &tag)));

@@ -2,6 +2,7 @@
 
 use crate::auth::caller;
 use crate::auth::secret;
+use crate::cluster::JoinStages;
 use crate::commit::{authorize_via_log, with_request_id};
 use crate::error::ApiError;
 use crate::services::Services;
@@ -16,76 +17,64 @@ use labkeeper_model::access::{Grant, Permission};
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
-use labkeeper_proto::v1::key_service_server::KeyService;
 use labkeeper_raft::{Cluster, run_blocking};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 /// Interval for polling the progress of a key change. It is half the minimum duration of one step of the change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 type KeyProgressStream = BoxStream<'static, Result<v1::KeyProgress, Status>>;
 
-#[tonic::async_trait]
-impl KeyService for Services {
-    type JoinByCodeStream = ReceiverStream<Result<v1::JoinClusterResponse, Status>>;
-    type SecureStream = KeyProgressStream;
-    type RekeyStream = KeyProgressStream;
+pub async fn init_closed(services: &Services, request: Request<v1::InitClosedRequest>) -> Result<v1::InitClosedResponse, ApiError> {
+    let setup_user = services.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
+    let admin = Name::new(&request.get_ref().admin).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("admin: {error}")))?;
+    let identity = services
+        .cluster
+        .initialize_with_keys(services.membership.me.clone(), &format!("local:{setup_user}"))
+        .await
+        .map_err(cluster_error)?;
+    let token = services
+        .enable_auth_with_admin(
+            admin,
+            AuthenticatedCaller { authentication: Authentication::Local(setup_user), from: caller().audit_address() },
+        )
+        .await?;
+    let ca = pem(services.cluster.keyring());
+    let grpc = services.membership.me.grpc.clone();
+    Ok(v1::InitClosedResponse { node_id: identity.node_id.0, site_id: uuid_text(identity.site_id), ca, token, grpc })
+}
 
-    async fn init_closed(&self, request: Request<v1::InitClosedRequest>) -> Result<Response<v1::InitClosedResponse>, Status> {
-        let setup_user = self.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
-        let admin = Name::new(&request.get_ref().admin).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("admin: {error}")))?;
-        let identity =
-            self.cluster.initialize_with_keys(self.membership.me.clone(), &format!("local:{setup_user}")).await.map_err(cluster_error)?;
-        let token = self
-            .enable_auth_with_admin(
-                admin,
-                AuthenticatedCaller { authentication: Authentication::Local(setup_user), from: caller().audit_address() },
-            )
-            .await?;
-        let ca = pem(self.cluster.keyring());
-        let grpc = self.membership.me.grpc.clone();
-        Ok(Response::new(v1::InitClosedResponse { node_id: identity.node_id.0, site_id: uuid_text(identity.site_id), ca, token, grpc }))
+pub async fn invite(services: &Services, request: Request<v1::InviteRequest>) -> Result<v1::InviteResponse, ApiError> {
+    if !arrival(&request)?.is_private() {
+        return Err(ApiError::new(ErrorCode::TokenInClear, "join codes are not sent without TLS"));
     }
+    let lifetime =
+        Some(Duration::from_millis(request.get_ref().lasts_ms)).filter(|lifetime| !lifetime.is_zero()).unwrap_or(INVITE_LIFETIME_MAX);
+    let (code, expires) = services.cluster.invite(lifetime, &services.authorize_admin("Invite").await?).await.map_err(cluster_error)?;
+    Ok(v1::InviteResponse { code: code.to_string(), to: services.membership.me.grpc.clone(), ends_unix_ms: expires.as_millis() })
+}
 
-    async fn invite(&self, request: Request<v1::InviteRequest>) -> Result<Response<v1::InviteResponse>, Status> {
-        if !arrival(&request)?.is_private() {
-            return Err(ApiError::new(ErrorCode::TokenInClear, "join codes are not sent without TLS").into());
-        }
-        let lifetime =
-            Some(Duration::from_millis(request.get_ref().lasts_ms)).filter(|lifetime| !lifetime.is_zero()).unwrap_or(INVITE_LIFETIME_MAX);
-        let (code, expires) = self.cluster.invite(lifetime, &self.authorize_admin("Invite").await?).await.map_err(cluster_error)?;
-        Ok(Response::new(v1::InviteResponse {
-            code: code.to_string(),
-            to: self.membership.me.grpc.clone(),
-            ends_unix_ms: expires.as_millis(),
-        }))
-    }
+pub async fn join_by_code(services: &Services, request: Request<v1::JoinByCodeRequest>) -> Result<JoinStages, ApiError> {
+    services.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
+    let v1::JoinByCodeRequest { to, code, replaces, .. } = request.into_inner();
+    Ok(services.membership.join_or_replace(v1::JoinClusterRequest { to, replaces }, Some(code.parse::<JoinCode>().map_err(key_error)?)))
+}
 
-    async fn join_by_code(&self, request: Request<v1::JoinByCodeRequest>) -> Result<Response<Self::JoinByCodeStream>, Status> {
-        self.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
-        let v1::JoinByCodeRequest { to, code, replaces, .. } = request.into_inner();
-        Ok(Response::new(
-            self.membership.join_or_replace(v1::JoinClusterRequest { to, replaces }, Some(code.parse::<JoinCode>().map_err(key_error)?)),
-        ))
+pub async fn secure(services: &Services, request: Request<v1::SecureRequest>) -> Result<KeyProgressStream, ApiError> {
+    if !matches!(arrival(&request)?.transport, Transport::Local(_)) {
+        return Err(ApiError::new(ErrorCode::AdminSocketOnly, "TLS between nodes cannot be switched over the network"));
     }
+    let actor = services.authorize_admin("Secure").await?;
+    let started = if request.get_ref().undo { services.cluster.undo_secure(&actor).await } else { services.cluster.secure(&actor).await };
+    started.map_err(cluster_error)?;
+    Ok(services.progress())
+}
 
-    async fn secure(&self, request: Request<v1::SecureRequest>) -> Result<Response<KeyProgressStream>, Status> {
-        if !matches!(arrival(&request)?.transport, Transport::Local(_)) {
-            return Err(ApiError::new(ErrorCode::AdminSocketOnly, "TLS between nodes cannot be switched over the network").into());
-        }
-        let actor = self.authorize_admin("Secure").await?;
-        let started = if request.get_ref().undo { self.cluster.undo_secure(&actor).await } else { self.cluster.secure(&actor).await };
-        started.map_err(cluster_error)?;
-        Ok(Response::new(self.progress()))
-    }
-
-    async fn rekey(&self, _: Request<v1::RekeyRequest>) -> Result<Response<KeyProgressStream>, Status> {
-        self.cluster.rekey(&self.authorize_admin("Rekey").await?).await.map_err(cluster_error)?;
-        Ok(Response::new(self.progress()))
-    }
+pub async fn rekey(services: &Services, _: v1::RekeyRequest) -> Result<KeyProgressStream, ApiError> {
+    services.cluster.rekey(&services.authorize_admin("Rekey").await?).await.map_err(cluster_error)?;
+    Ok(services.progress())
 }
 
 impl Services {

@@ -4,12 +4,12 @@
 //! Any node serves any request. The Raft layer forwards leader-only work to the leader, in at most one hop.
 //!
 //! Where requests are checked:
-//! - Authentication and authorization: `auth`. Its `permissions` module lists the permission that each call requires.
+//! - Authentication and authorization: `auth`. `node/server/src/table.rs` lists the permission that each call requires.
 //! - Rate limits: `auth` limits unauthenticated connections per address, concurrent calls per token and password guesses.
 //!   `commit` limits pending proposals.
 //! - Deduplication: `commit` attaches the request id that makes an operation idempotent. The state machine detects the duplicates.
 
-mod access;
+pub mod access;
 pub mod alarms;
 mod arguments;
 pub mod arrays;
@@ -20,6 +20,7 @@ pub mod commands;
 pub mod commit;
 mod computed;
 pub mod control;
+pub mod device;
 pub mod documents;
 pub mod drain;
 pub mod error;
@@ -29,7 +30,7 @@ pub mod interlocks;
 mod interruptions;
 pub mod keys;
 pub mod logbook;
-mod measure;
+pub mod measure;
 mod measure_access;
 pub mod metrics;
 pub mod notifications;
@@ -38,6 +39,7 @@ pub mod outage;
 mod pagination;
 pub mod presets;
 pub mod ramp;
+pub mod recovery;
 mod replace;
 pub mod request;
 pub mod runs;
@@ -52,7 +54,8 @@ pub mod stillness;
 pub mod stop;
 pub mod tags;
 mod timeouts;
-pub mod tree;
+mod tree;
+pub mod tree_routing;
 mod trip_warnings;
 pub mod voters;
 pub mod watch;

@@ -7,6 +7,7 @@
 
 use crate::commit::Proposals;
 use crate::error::ApiError;
+use crate::services::Services;
 use crate::tags::{Tags, check_named_tags_exist, selectors};
 use crate::{measure_access, request, wire};
 use futures::future::{join, join_all, try_join_all};
@@ -40,6 +41,11 @@ type Batch<'r> = Vec<&'r mut v1::TagReading>;
 /// For each readback tag, the tags whose writes it verifies.
 type Readbacks = BTreeMap<TagPath, Vec<TagPath>>;
 
+/// Serves `MeasureTags`.
+pub async fn serve(services: &Services, request: v1::MeasureTagsRequest) -> Result<v1::MeasureTagsResponse, ApiError> {
+    services.tags.measure_for_caller(&services.cluster, &request).await
+}
+
 impl Tags {
     /// Has the owners read the selected tags from their devices. A tag whose device fails has a bad quality and no value.
     ///
@@ -51,7 +57,7 @@ impl Tags {
     }
 
     /// Like [`Tags::measure`], for a client's request. It also fails if the caller may not measure one of the tags.
-    pub async fn measure_for_caller(
+    pub(crate) async fn measure_for_caller(
         &self,
         proposals: &Proposals,
         request: &v1::MeasureTagsRequest,

@@ -2,12 +2,14 @@
 
 mod site;
 
+use crate::error::ApiError;
 use crate::history::Sinks;
 use crate::services::Services;
 use crate::status::StatusSource;
 use labkeeper_field::segment::bus_registry;
 use labkeeper_host::{VERSION, clock};
 use labkeeper_model::Timestamp;
+use labkeeper_proto::v1;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -20,6 +22,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use labkeeper_field::telemetry::latest::LatestSamples;
+
+/// Serves `GetMetrics`.
+pub async fn get(services: &Services, _: v1::GetMetricsRequest) -> Result<v1::GetMetricsResponse, ApiError> {
+    Ok(v1::GetMetricsResponse { text: Metrics::new(services).encode(&services.status) })
+}
 
 /// The sources of a node's metrics.
 pub struct Metrics {

@@ -10,13 +10,12 @@ use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 
 /// Lists the delivery statistics of each route, the pending notifications, and the notifications whose delivery was abandoned.
-#[must_use]
-pub fn list(cluster: &Cluster) -> v1::ListNoticesResponse {
-    cluster.read(|machine| v1::ListNoticesResponse {
+pub async fn list(cluster: &Cluster, _: v1::ListNoticesRequest) -> Result<v1::ListNoticesResponse, ApiError> {
+    Ok(cluster.read(|machine| v1::ListNoticesResponse {
         routes: machine.route_stats().filter_map(|(name, record)| route_to_wire(machine, name, record)).collect(),
         waiting: machine.pending_notifications().map(|pending| notification_to_wire(pending, pending.next)).collect(),
         given_up: machine.given_up_notifications().map(|pending| notification_to_wire(pending, Timestamp(0))).collect(),
-    })
+    }))
 }
 
 /// Queues a test notification. This is not idempotent: if the outcome of the commit was unknown, the retry may send it twice.

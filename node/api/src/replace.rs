@@ -30,7 +30,7 @@ type Stage = Result<v1::JoinClusterResponse, tonic::Status>;
 
 impl Membership {
     /// Joins a site, or replaces a node if the request names one. Streams each stage.
-    pub fn join_or_replace(&self, request: v1::JoinClusterRequest, code: Option<JoinCode>) -> ReceiverStream<Stage> {
+    pub(crate) fn join_or_replace(&self, request: v1::JoinClusterRequest, code: Option<JoinCode>) -> ReceiverStream<Stage> {
         if request.replaces.is_empty() {
             return self.join(request.to, code);
         }

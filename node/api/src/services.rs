@@ -7,6 +7,7 @@ use crate::history::History;
 use crate::status::StatusSource;
 use crate::stillness::Stillness;
 use crate::tags::Tags;
+use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -24,4 +25,30 @@ pub struct Services {
     pub stillness: Stillness,
     /// Ends long-lived streams at shutdown.
     pub stop: CancellationToken,
+}
+
+// A handler takes all services, or one of these parts.
+
+impl AsRef<Self> for Services {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+impl AsRef<Proposals> for Services {
+    fn as_ref(&self) -> &Proposals {
+        &self.cluster
+    }
+}
+
+impl AsRef<Cluster> for Services {
+    fn as_ref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl AsRef<Tags> for Services {
+    fn as_ref(&self) -> &Tags {
+        &self.tags
+    }
 }

@@ -48,7 +48,7 @@ static APPLY_LOCK: Mutex<()> = Mutex::const_new(());
 ///
 /// # Errors
 /// Fails if the configuration has changed since the previous page.
-pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSiteResponse, ApiError> {
+pub async fn get(cluster: &Cluster, request: v1::GetSiteRequest) -> Result<v1::GetSiteResponse, ApiError> {
     let (version, site) = cluster.read(|machine| (machine.site_version(), machine.site().clone()));
     if version == 0 {
         return Ok(v1::GetSiteResponse::default());
@@ -78,8 +78,9 @@ pub fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1::Device
 ///
 /// # Errors
 /// Fails if the message is malformed, or if other plans take too long.
-pub async fn plan(cluster: &Cluster, tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Result<v1::PlanSiteResponse, ApiError> {
+pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Result<v1::PlanSiteResponse, ApiError> {
     let SiteRequest { request, encoded_site } = request;
+    let cluster = &tags.cluster;
     wait_for_lease_terms(cluster).await;
     if cluster.read(Machine::feature_level) < FeatureLevel::NEWEST {
         // The level may just have been raised. Without a leader, the plan uses this node's state.

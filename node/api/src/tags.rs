@@ -82,8 +82,8 @@ impl Tags {
     ///
     /// # Errors
     /// Fails if a glob is malformed, a glob without wildcards names no tag, or a linearizable read finds no leader.
-    pub async fn get(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
-        let mut response = self.get_local(request).await?;
+    pub async fn get(&self, request: v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
+        let mut response = self.get_local(&request).await?;
         self.refresh_from_owners(&mut response.tags).await;
         Ok(response)
     }

@@ -34,7 +34,7 @@ const TREE_BYTES_MAX: usize = 4 << 20;
 const LOG_LINES: usize = 50;
 
 /// The node whose tree a request refers to.
-pub enum TargetNode {
+pub(crate) enum TargetNode {
     /// This node.
     Local,
     /// Another node, with a client for it.
@@ -45,7 +45,7 @@ pub enum TargetNode {
 ///
 /// # Errors
 /// Fails if the node does not exist or is unreachable, or if the request was already forwarded and is not for this node.
-pub async fn resolve_target(source: &StatusSource, node: &str, forwarded: bool) -> Result<TargetNode, ApiError> {
+pub(crate) async fn resolve_target(source: &StatusSource, node: &str, forwarded: bool) -> Result<TargetNode, ApiError> {
     if node.is_empty() || node == source.me.name.as_str() {
         return Ok(TargetNode::Local);
     }
@@ -63,7 +63,7 @@ pub async fn resolve_target(source: &StatusSource, node: &str, forwarded: bool) 
 ///
 /// # Errors
 /// Returns the other node's error, or `NodeUnreachable` after a timeout.
-pub async fn await_forwarded<T>(node: &str, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub(crate) async fn await_forwarded<T>(node: &str, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     match tokio::time::timeout(FORWARD_TIMEOUT, call).await {
         Ok(result) => result,
         Err(_) => Err(ApiError::new(ErrorCode::NodeUnreachable, format!("{node} does not respond")).into()),
@@ -72,7 +72,7 @@ pub async fn await_forwarded<T>(node: &str, call: impl Future<Output = Result<T,
 
 /// Returns this node's tree. It is empty until the tree has started.
 #[must_use]
-pub fn local_tree(source: &StatusSource) -> v1::Tree {
+pub(crate) fn local_tree(source: &StatusSource) -> v1::Tree {
     let children = source.tree.get().map(System::tree).unwrap_or_default();
     let now = Instant::now();
     let clock = UptimeClock { started: source.started, now };
@@ -81,7 +81,7 @@ pub fn local_tree(source: &StatusSource) -> v1::Tree {
 }
 
 /// Sends this node's tree, and sends it again after each change, until the client disconnects.
-pub async fn watch(source: Arc<StatusSource>, out: mpsc::Sender<Result<v1::WatchTreeResponse, Status>>) {
+pub(crate) async fn watch(source: Arc<StatusSource>, out: mpsc::Sender<Result<v1::WatchTreeResponse, Status>>) {
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_sent = None;
@@ -106,7 +106,7 @@ pub async fn watch(source: Arc<StatusSource>, out: mpsc::Sender<Result<v1::Watch
 ///
 /// # Errors
 /// Fails if the task does not exist.
-pub fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskResponse, ApiError> {
+pub(crate) fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskResponse, ApiError> {
     let system = system(source)?;
     let path = full_path(system, path);
     let history = system.past(&path).ok_or_else(|| command_error(CommandError::NoSuchChild(path.clone())))?;
@@ -123,7 +123,7 @@ pub fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskResponse, Ap
 ///
 /// # Errors
 /// Fails if the task does not exist or its state does not allow the action.
-pub async fn control(source: &StatusSource, request: &v1::ControlChildRequest) -> Result<v1::ControlChildResponse, ApiError> {
+pub(crate) async fn control(source: &StatusSource, request: &v1::ControlChildRequest) -> Result<v1::ControlChildResponse, ApiError> {
     let system = system(source)?;
     let path = full_path(system, &request.path);
     let v1::ControlChildRequest { actor, reason, .. } = request;

@@ -15,10 +15,11 @@ const SINGLE_VOTER: &str = "the site would have one voter, and would stop if tha
 ///
 /// # Errors
 /// Fails if a node does not exist, too few nodes are named, the caller is not an admin, or the site's feature level is below 4.
-pub async fn set_allowed(proposals: &Proposals, request: v1::SetAllowedVotersRequest) -> Result<(), ApiError> {
+pub async fn set_allowed(proposals: &Proposals, request: v1::SetAllowedVotersRequest) -> Result<v1::SetAllowedVotersResponse, ApiError> {
     let nodes = check_choice(&request, proposals.read(|machine| machine.nodes().len()))?;
     let command = Operation::SetAllowedVoters { nodes }.into_command(RequestOrigin::new(request.actor, request.reason));
-    commit_and_wait(proposals, with_request_id(&request.id, command)?).await.map(drop)
+    commit_and_wait(proposals, with_request_id(&request.id, command)?).await?;
+    Ok(v1::SetAllowedVotersResponse {})
 }
 
 fn check_choice(request: &v1::SetAllowedVotersRequest, site_size: usize) -> Result<BTreeSet<Name>, ApiError> {
@@ -35,7 +36,7 @@ fn check_choice(request: &v1::SetAllowedVotersRequest, site_size: usize) -> Resu
 }
 
 /// Refuses a removal after which the choice, and not the size of the site, would leave a single voter.
-pub fn check_removal(machine: &Machine, request: &v1::LeaveClusterRequest) -> Result<(), ApiError> {
+pub(crate) fn check_removal(machine: &Machine, request: &v1::LeaveClusterRequest) -> Result<(), ApiError> {
     let excluded = machine.excluded_from_voting();
     let is_chosen = !excluded.is_empty() && machine.node_by_name(&request.node).is_some_and(|(id, _)| !excluded.contains(&id));
     if is_chosen && machine.nodes().len() - excluded.len() == TOLERANT_VOTERS_MIN && !request.force {

@@ -1,36 +1,61 @@
-use labkeeper_api::auth::{AccessRequirement, CallPolicy};
+use crate::rpc::{Rpc, policy};
+use labkeeper_api::auth::AccessRequirement;
 use labkeeper_model::access::{AccessTarget, Permission, Role};
-use labkeeper_proto::Call;
-use serde_json::{Value, json};
+use labkeeper_proto::{Call, DESCRIPTORS};
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+
+const RIGHTS_JSON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/rights.json");
+
+/// Returns a type's name without its path, and without a wrapper such as `SiteRequest<..>`.
+fn short_name(path: &str) -> &str {
+    path.trim_end_matches('>').rsplit([':', '.']).next().unwrap_or(path)
+}
 
 #[test]
-fn rights_json_matches_the_permission_table() {
-    let table: Value = serde_json::from_str(include_str!("../../../proto/rights.json")).expect("JSON");
-    for role in Role::ALL {
-        let permissions: Vec<_> =
-            Permission::ALL.iter().filter(|permission| role.has(**permission)).map(|permission| permission.as_str()).collect();
-        assert_eq!(table["roles"][role.as_str()], json!(permissions), "{role}");
-    }
-    let routes = crate::http::route_list();
-    for &call in Call::ALL {
-        let requirement = CallPolicy::from(call).requirement;
-        let is_peer_call =
-            ["/labkeeper.v1.RaftService/", "/labkeeper.v1.PeerService/"].iter().any(|service| call.path().starts_with(service));
-        assert_eq!(requirement == AccessRequirement::Node, is_peer_call, "{call:?}");
-        let mut row = match requirement {
-            AccessRequirement::Public => json!({ "needs": "nothing" }),
-            AccessRequirement::Authenticated => json!({ "needs": "name" }),
-            AccessRequirement::Node => json!({ "needs": "node" }),
-            AccessRequirement::Permission(Permission::View, _) => json!({ "needs": "view", "on": "anywhere" }),
-            AccessRequirement::Permission(permission, target) => {
-                json!({ "needs": permission.as_str(), "on": if target == AccessTarget::Site { "site" } else { "target" } })
-            }
-        };
-        let routes: Vec<_> = routes.iter().filter(|(route_call, _)| *route_call == call).map(|(_, route)| route).collect();
-        if !routes.is_empty() {
-            row["routes"] = json!(routes);
+fn every_handler_has_the_messages_of_its_call() {
+    let descriptors = FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
+    for service in descriptors.file.iter().flat_map(|file| &file.service) {
+        let is_between_nodes = ["RaftService", "PeerService"].contains(&service.name());
+        for method in &service.method {
+            let call = Call::at(&format!("/labkeeper.v1.{}/{}", service.name(), method.name())).expect("a call");
+            assert_eq!(policy(call).requirement == AccessRequirement::Node, is_between_nodes, "the permission of {call:?}");
+            let declared = (short_name(method.input_type()), short_name(method.output_type()), method.server_streaming());
+            let served = Rpc::of(call).method.as_ref().map(|method| method.signature);
+            let served = served.map(|(request, response, is_streaming)| (short_name(request), short_name(response), is_streaming));
+            assert_eq!(served, (!is_between_nodes).then_some(declared), "the handler of {call:?} differs from the .proto file");
         }
-        assert_eq!(table["calls"][call.name()], row, "{call:?} in proto/rights.json");
     }
-    assert_eq!(table["calls"].as_object().expect("calls").len(), Call::ALL.len(), "proto/rights.json has a call that no service has");
+}
+
+fn role_line(role: Role) -> String {
+    let permissions: Vec<_> = Permission::ALL.into_iter().filter(|permission| role.has(*permission)).map(Permission::as_str).collect();
+    format!(r#"    "{role}": {permissions:?}"#)
+}
+
+fn call_line(call: Call) -> String {
+    let needs = match policy(call).requirement {
+        AccessRequirement::Public => r#""nothing""#.to_owned(),
+        AccessRequirement::Authenticated => r#""name""#.to_owned(),
+        AccessRequirement::Node => r#""node""#.to_owned(),
+        AccessRequirement::Permission(permission, AccessTarget::Site) => format!(r#""{permission}", "on": "site""#),
+        AccessRequirement::Permission(Permission::View, _) => r#""view", "on": "anywhere""#.to_owned(),
+        AccessRequirement::Permission(permission, _) => format!(r#""{permission}", "on": "target""#),
+    };
+    let routes: Vec<_> = Rpc::of(call).routes.iter().map(|route| format!("{} {}", route.method, route.path)).collect();
+    let routes = if routes.is_empty() { String::new() } else { format!(r#", "routes": {routes:?}"#) };
+    format!(r#"    "{}": {{ "needs": {needs}{routes} }}"#, call.name())
+}
+
+/// The web UI, the API reference and the system tests read this file. `UPDATE=1` rewrites it.
+#[test]
+fn rights_json_matches_the_table() {
+    let roles = Role::ALL.map(role_line).join(",\n");
+    let calls = Call::ALL.iter().copied().map(call_line).collect::<Vec<_>>().join(",\n");
+    let expected = format!("{{\n  \"roles\": {{\n{roles}\n  }},\n  \"calls\": {{\n{calls}\n  }}\n}}\n");
+    if std::fs::read_to_string(RIGHTS_JSON).is_ok_and(|current| current == expected) {
+        return;
+    }
+    assert!(std::env::var_os("UPDATE").is_some(), "proto/rights.json is outdated: run `make fix`");
+    std::fs::write(RIGHTS_JSON, expected).expect("a writable proto/rights.json");
 }

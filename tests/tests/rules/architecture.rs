@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!                  node            composes; nothing depends on it
-//!      cli --- gate |   api ---- ui
+//!                   |  server  outputs
+//!                   |    |    /
+//!      cli --- gate |   api
 //!       |           |  /
 //!     config       field
 //!        raft ------+------ drivers ---- supervision   no workspace dependencies
@@ -259,8 +261,8 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
     ("tokio-modbus", &["labkeeper-drivers"], "the node works with tags, not registers"),
     (
         "axum",
-        &["labkeeper-outputs", "labkeeper-api", "labkeeper-server", "labkeeper-cli", "labkeeper-tests"],
-        "drivers and consensus serve no HTTP; tests use it to receive notifications",
+        &["labkeeper-outputs", "labkeeper-server", "labkeeper-cli", "labkeeper-tests"],
+        "drivers, consensus and the API's services serve no HTTP; tests use it to receive notifications",
     ),
     ("lettre", &["labkeeper-outputs"], "only the leader sends notifications"),
     ("hyper-rustls", &["labkeeper-outputs", "labkeeper-tests"], "same reason as lettre; tests use it for sites with authentication"),
@@ -330,20 +332,17 @@ fn refers_to_module(code: &str, module: &str) -> bool {
     })
 }
 
-/// Unit tests are exempt, because one of them compares the permission table with the HTTP routes.
 #[test]
 fn transports_do_not_use_each_other() -> anyhow::Result<()> {
     let mut violations = Vec::new();
     for file in repo::files_ending(&[".rs"])? {
-        let Some(path) = file.path.strip_prefix("node/server/src/").filter(|path| !path.ends_with("tests.rs")) else { continue };
-        let code = text::rust_code(&file.text);
-        for transport in ["grpc", "http"] {
-            if path.split('/').next() != Some(transport) && refers_to_module(&code, transport) {
-                violations.push(format!("{} uses {transport}", file.path));
+        for (folder, other) in [("node/server/src/grpc/", "http"), ("node/server/src/http/", "grpc")] {
+            if file.path.starts_with(folder) && refers_to_module(&text::rust_code(&file.text), other) {
+                violations.push(format!("{} uses {other}", file.path));
             }
         }
     }
-    assert!(violations.is_empty(), "code that both transports need belongs to `labkeeper-api`: {violations:?}");
+    assert!(violations.is_empty(), "code that both transports need belongs outside their folders: {violations:?}");
     Ok(())
 }
 

@@ -14,177 +14,174 @@ use labkeeper_machine::{LogCommand, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission};
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::v1;
-use labkeeper_proto::v1::access_service_server::AccessService;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
-type RpcResult<T> = Result<Response<T>, Status>;
+/// A `Status` limits the length of a message, which may quote the request of an unauthenticated client.
+type RpcResult<T> = Result<T, Status>;
 type AccessOpResult = RpcResult<v1::AccessDeedResponse>;
 
-#[tonic::async_trait]
-impl AccessService for Services {
-    async fn who_am_i(&self, _: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
-        Ok(Response::new(self.describe_identity(caller().log_identity().map(|identity| identity.authentication))?))
-    }
+pub async fn who_am_i(services: &Services, _: v1::WhoAmIRequest) -> RpcResult<v1::WhoAmIResponse> {
+    Ok(services.describe_identity(caller().log_identity().map(|identity| identity.authentication))?)
+}
 
-    async fn login(&self, request: Request<v1::LoginRequest>) -> RpcResult<v1::LoginResponse> {
-        let v1::LoginRequest { name, password, ticket } = require_encryption(request)?;
-        let auth = self.cluster.auth();
-        self.require_keys()?;
-        let token = if ticket.is_empty() {
-            let (user, revision) = crate::auth::login::authenticate_password(auth, &caller(), &name, password).await?;
-            let token = crate::auth::secret::session();
-            let login = AccessCommand::Login { user, revision, digest: digest(&token), from: caller().audit_address() };
-            commit_and_wait(&self.cluster, LogCommand::Access(login)).await?;
-            token
-        } else {
-            auth.logins.redeem(&ticket, Instant::now())?
-        };
-        let identity = self.describe_identity(Some(Authentication::Credential(CredentialId::from_digest(&digest(&token)))))?;
-        Ok(Response::new(v1::LoginResponse { token, you: Some(identity) }))
-    }
+pub async fn login(services: &Services, request: v1::LoginRequest) -> RpcResult<v1::LoginResponse> {
+    let v1::LoginRequest { name, password, ticket } = require_encryption(request)?;
+    let auth = services.cluster.auth();
+    services.require_keys()?;
+    let token = if ticket.is_empty() {
+        let (user, revision) = crate::auth::login::authenticate_password(auth, &caller(), &name, password).await?;
+        let token = crate::auth::secret::session();
+        let login = AccessCommand::Login { user, revision, digest: digest(&token), from: caller().audit_address() };
+        commit_and_wait(&services.cluster, LogCommand::Access(login)).await?;
+        token
+    } else {
+        auth.logins.redeem(&ticket, Instant::now())?
+    };
+    let identity = services.describe_identity(Some(Authentication::Credential(CredentialId::from_digest(&digest(&token)))))?;
+    Ok(v1::LoginResponse { token, you: Some(identity) })
+}
 
-    async fn logout(&self, _: Request<v1::LogoutRequest>) -> AccessOpResult {
-        self.commit_access_op(AccessOp::Revoke { id: caller().credential_id().ok_or_else(no_token)? }, "", "").await
-    }
+pub async fn logout(services: &Services, _: v1::LogoutRequest) -> AccessOpResult {
+    services.commit_access_op(AccessOp::Revoke { id: caller().credential_id().ok_or_else(no_token)? }, "", "").await
+}
 
-    async fn renew_session(&self, request: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
-        let id = caller().credential_id().ok_or_else(no_token)?;
-        let now = clock::now();
-        if self.cluster.read(|machine| machine.access().credentials.get(&id).is_some_and(|credential| credential.is_use_report_due(now))) {
-            commit_and_wait(&self.cluster, LogCommand::Access(AccessCommand::ReportUsed { ids: vec![id] })).await?;
-        }
-        self.who_am_i(request).await
+pub async fn renew_session(services: &Services, request: v1::WhoAmIRequest) -> RpcResult<v1::WhoAmIResponse> {
+    let id = caller().credential_id().ok_or_else(no_token)?;
+    let now = clock::now();
+    if services.cluster.read(|machine| machine.access().credentials.get(&id).is_some_and(|credential| credential.is_use_report_due(now))) {
+        commit_and_wait(&services.cluster, LogCommand::Access(AccessCommand::ReportUsed { ids: vec![id] })).await?;
     }
+    who_am_i(services, request).await
+}
 
-    async fn issue_ticket(&self, request: Request<v1::IssueTicketRequest>) -> RpcResult<v1::IssueTicketResponse> {
-        let token = bearer_token(request.metadata().as_ref()).ok_or_else(no_token)?;
-        Ok(Response::new(v1::IssueTicketResponse { ticket: self.cluster.auth().logins.issue_ticket(token, Instant::now()) }))
-    }
+pub async fn issue_ticket(services: &Services, request: Request<v1::IssueTicketRequest>) -> RpcResult<v1::IssueTicketResponse> {
+    let token = bearer_token(request.metadata().as_ref()).ok_or_else(no_token)?;
+    Ok(v1::IssueTicketResponse { ticket: services.cluster.auth().logins.issue_ticket(token, Instant::now()) })
+}
 
-    async fn set_password(&self, request: Request<v1::SetPasswordRequest>) -> AccessOpResult {
-        let v1::SetPasswordRequest { name, password, old_password, reason, id } = require_encryption(request)?;
-        let caller = caller();
-        let name = caller.user().filter(|_| name.is_empty()).cloned().map_or_else(|| parse_name("name", &name), Ok)?;
-        if caller.user() != Some(&name) {
-            self.cluster.auth().require_permission(Permission::Admin, &AccessTarget::Site)?;
-        } else if caller.has_session || !caller.has_permission(Permission::Admin) || !old_password.is_empty() {
-            // Require the old password, so that a person who finds an unattended browser cannot take over the account.
-            crate::auth::login::authenticate_password(self.cluster.auth(), &caller, name.as_str(), old_password).await?;
-        }
-        let password = self.cluster.auth().logins.hash(password).await?;
-        self.commit_access_op(AccessOp::SetPassword { name, password }, &reason, &id).await
+pub async fn set_password(services: &Services, request: v1::SetPasswordRequest) -> AccessOpResult {
+    let v1::SetPasswordRequest { name, password, old_password, reason, id } = require_encryption(request)?;
+    let caller = caller();
+    let name = caller.user().filter(|_| name.is_empty()).cloned().map_or_else(|| parse_name("name", &name), Ok)?;
+    if caller.user() != Some(&name) {
+        services.cluster.auth().require_permission(Permission::Admin, &AccessTarget::Site)?;
+    } else if caller.has_session || !caller.has_permission(Permission::Admin) || !old_password.is_empty() {
+        // Require the old password, so that a person who finds an unattended browser cannot take over the account.
+        crate::auth::login::authenticate_password(services.cluster.auth(), &caller, name.as_str(), old_password).await?;
     }
+    let password = services.cluster.auth().logins.hash(password).await?;
+    services.commit_access_op(AccessOp::SetPassword { name, password }, &reason, &id).await
+}
 
-    async fn list_people(&self, _: Request<v1::ListPeopleRequest>) -> RpcResult<v1::ListPeopleResponse> {
-        Ok(Response::new(v1::ListPeopleResponse { people: self.cluster.read(wire::users) }))
-    }
+pub async fn list_people(services: &Services, _: v1::ListPeopleRequest) -> RpcResult<v1::ListPeopleResponse> {
+    Ok(v1::ListPeopleResponse { people: services.cluster.read(wire::users) })
+}
 
-    async fn add_person(&self, request: Request<v1::AddPersonRequest>) -> AccessOpResult {
-        let v1::AddPersonRequest { name, password, grants, reason, id } = require_encryption(request)?;
-        let name = parse_name("name", &name)?;
-        let grants = parse_grants(&grants)?;
-        let password = if password.is_empty() { None } else { Some(self.cluster.auth().logins.hash(password).await?) };
-        self.commit_access_op(AccessOp::AddUser { name, grants, password }, &reason, &id).await
-    }
+pub async fn add_person(services: &Services, request: v1::AddPersonRequest) -> AccessOpResult {
+    let v1::AddPersonRequest { name, password, grants, reason, id } = require_encryption(request)?;
+    let name = parse_name("name", &name)?;
+    let grants = parse_grants(&grants)?;
+    let password = if password.is_empty() { None } else { Some(services.cluster.auth().logins.hash(password).await?) };
+    services.commit_access_op(AccessOp::AddUser { name, grants, password }, &reason, &id).await
+}
 
-    async fn change_person(&self, request: Request<v1::ChangePersonRequest>) -> AccessOpResult {
-        let v1::ChangePersonRequest { name, grants, disabled, reason, id } = request.into_inner();
-        let name = parse_name("name", &name)?;
-        let grants = parse_grants(&grants)?;
-        let op = match disabled {
-            Some(disabled) if grants.is_empty() => AccessOp::SetDisabled { name, disabled },
-            None if !grants.is_empty() => AccessOp::SetGrants { name, grants },
-            _ => return Err(bad_request("give either grants or disabled").into()),
-        };
-        self.commit_access_op(op, &reason, &id).await
-    }
+pub async fn change_person(services: &Services, request: v1::ChangePersonRequest) -> AccessOpResult {
+    let v1::ChangePersonRequest { name, grants, disabled, reason, id } = request;
+    let name = parse_name("name", &name)?;
+    let grants = parse_grants(&grants)?;
+    let op = match disabled {
+        Some(disabled) if grants.is_empty() => AccessOp::SetDisabled { name, disabled },
+        None if !grants.is_empty() => AccessOp::SetGrants { name, grants },
+        _ => return Err(bad_request("give either grants or disabled").into()),
+    };
+    services.commit_access_op(op, &reason, &id).await
+}
 
-    async fn remove_person(&self, request: Request<v1::RemovePersonRequest>) -> AccessOpResult {
-        let v1::RemovePersonRequest { name, reason, id } = request.into_inner();
-        self.commit_access_op(AccessOp::RemoveUser { name: parse_name("name", &name)? }, &reason, &id).await
-    }
+pub async fn remove_person(services: &Services, request: v1::RemovePersonRequest) -> AccessOpResult {
+    let v1::RemovePersonRequest { name, reason, id } = request;
+    services.commit_access_op(AccessOp::RemoveUser { name: parse_name("name", &name)? }, &reason, &id).await
+}
 
-    async fn list_tokens(&self, _: Request<v1::ListTokensRequest>) -> RpcResult<v1::ListTokensResponse> {
-        let caller = caller();
-        let now = clock::now();
-        Ok(Response::new(v1::ListTokensResponse { tokens: self.cluster.read(|machine| wire::tokens(machine, &caller, now)) }))
-    }
+pub async fn list_tokens(services: &Services, _: v1::ListTokensRequest) -> RpcResult<v1::ListTokensResponse> {
+    let caller = caller();
+    let now = clock::now();
+    Ok(v1::ListTokensResponse { tokens: services.cluster.read(|machine| wire::tokens(machine, &caller, now)) })
+}
 
-    async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> RpcResult<v1::CreateTokenResponse> {
-        let v1::CreateTokenRequest { label, person, of_site, grants, valid_ms, reason } = require_encryption(request)?;
-        let user = match (person.as_str(), of_site) {
-            ("", true) => None,
-            ("", false) => caller().user().cloned(),
-            (person, false) => Some(parse_name("person", person)?),
-            (_, true) => return Err(bad_request("a token belongs either to a user or to the site, not both").into()),
-        };
-        let lifetime = if valid_ms == 0 { TOKEN_LIFETIME_DEFAULT } else { Duration::from_millis(valid_ms) };
-        let token = crate::auth::secret::token();
-        let digest = digest(&token);
-        let label = parse_name("label", &label)?;
-        let grants = parse_grants(&grants)?;
-        self.commit_access_op(AccessOp::CreateToken { digest, label, user, grants, lifetime }, &reason, "").await?;
-        let id = CredentialId::from_digest(&digest);
-        let status = self.cluster.read(|machine| machine.access().credentials.get(&id).map(|credential| wire::token(id, credential)));
-        let status = status.unwrap_or_else(|| v1::TokenStatus { token_id: id.to_string(), ..Default::default() });
-        Ok(Response::new(v1::CreateTokenResponse { token, status: Some(status) }))
-    }
+pub async fn create_token(services: &Services, request: v1::CreateTokenRequest) -> RpcResult<v1::CreateTokenResponse> {
+    let v1::CreateTokenRequest { label, person, of_site, grants, valid_ms, reason } = require_encryption(request)?;
+    let user = match (person.as_str(), of_site) {
+        ("", true) => None,
+        ("", false) => caller().user().cloned(),
+        (person, false) => Some(parse_name("person", person)?),
+        (_, true) => return Err(bad_request("a token belongs either to a user or to the site, not both").into()),
+    };
+    let lifetime = if valid_ms == 0 { TOKEN_LIFETIME_DEFAULT } else { Duration::from_millis(valid_ms) };
+    let token = crate::auth::secret::token();
+    let digest = digest(&token);
+    let label = parse_name("label", &label)?;
+    let grants = parse_grants(&grants)?;
+    services.commit_access_op(AccessOp::CreateToken { digest, label, user, grants, lifetime }, &reason, "").await?;
+    let id = CredentialId::from_digest(&digest);
+    let status = services.cluster.read(|machine| machine.access().credentials.get(&id).map(|credential| wire::token(id, credential)));
+    let status = status.unwrap_or_else(|| v1::TokenStatus { token_id: id.to_string(), ..Default::default() });
+    Ok(v1::CreateTokenResponse { token, status: Some(status) })
+}
 
-    async fn revoke_token(&self, request: Request<v1::RevokeTokenRequest>) -> AccessOpResult {
-        let v1::RevokeTokenRequest { token_id, person, reason, id } = request.into_inner();
-        if token_id.is_empty() == person.is_empty() {
-            return Err(bad_request("give either token_id or person").into());
-        }
-        if token_id.is_empty() {
-            return self.revoke_all_credentials(&parse_name("person", &person)?, &reason).await;
-        }
-        // Do not echo the value: it may be the token itself.
-        let malformed = || ApiError::new(ErrorCode::UnknownToken, "token_id: expected the 16 digits shown in the token list");
-        self.commit_access_op(AccessOp::Revoke { id: CredentialId::parse(&token_id).ok_or_else(malformed)? }, &reason, &id).await
+pub async fn revoke_token(services: &Services, request: v1::RevokeTokenRequest) -> AccessOpResult {
+    let v1::RevokeTokenRequest { token_id, person, reason, id } = request;
+    if token_id.is_empty() == person.is_empty() {
+        return Err(bad_request("give either token_id or person").into());
     }
+    if token_id.is_empty() {
+        return services.revoke_all_credentials(&parse_name("person", &person)?, &reason).await;
+    }
+    // Do not echo the value: it may be the token itself.
+    let malformed = || ApiError::new(ErrorCode::UnknownToken, "token_id: expected the 16 digits shown in the token list");
+    services.commit_access_op(AccessOp::Revoke { id: CredentialId::parse(&token_id).ok_or_else(malformed)? }, &reason, &id).await
+}
 
-    async fn get_access_status(&self, request: Request<v1::GetAccessStatusRequest>) -> RpcResult<v1::GetAccessStatusResponse> {
-        Ok(Response::new(if request.get_ref().passed_on { status::node_status(self) } else { status::site_status(self).await }))
-    }
+pub async fn get_access_status(services: &Services, request: v1::GetAccessStatusRequest) -> RpcResult<v1::GetAccessStatusResponse> {
+    Ok(if request.passed_on { status::node_status(services) } else { status::site_status(services).await })
+}
 
-    async fn set_access(&self, request: Request<v1::SetAccessRequest>) -> AccessOpResult {
-        let v1::SetAccessRequest { closed, reason, id } = request.into_inner();
-        self.commit_access_op(if closed { AccessOp::EnableAuth } else { AccessOp::DisableAuth }, &reason, &id).await
-    }
+pub async fn set_access(services: &Services, request: v1::SetAccessRequest) -> AccessOpResult {
+    let v1::SetAccessRequest { closed, reason, id } = request;
+    services.commit_access_op(if closed { AccessOp::EnableAuth } else { AccessOp::DisableAuth }, &reason, &id).await
+}
 
-    async fn list_secrets(&self, _: Request<v1::ListSecretsRequest>) -> RpcResult<v1::ListSecretsResponse> {
-        let names = self.cluster.read(|machine| machine.access().secrets.keys().map(Name::to_string).collect());
-        Ok(Response::new(v1::ListSecretsResponse { names }))
-    }
+pub async fn list_secrets(services: &Services, _: v1::ListSecretsRequest) -> RpcResult<v1::ListSecretsResponse> {
+    let names = services.cluster.read(|machine| machine.access().secrets.keys().map(Name::to_string).collect());
+    Ok(v1::ListSecretsResponse { names })
+}
 
-    async fn set_secret(&self, request: Request<v1::SetSecretRequest>) -> AccessOpResult {
-        let v1::SetSecretRequest { name, value, reason, id } = require_encryption(request)?;
-        let name = parse_name("name", &name)?;
-        if value.is_empty() {
-            return Err(bad_request("value: empty").into());
-        }
-        self.require_keys()?;
-        let encrypted = self
-            .cluster
-            .keyring()
-            .encrypt_secret(name.as_str(), value.as_bytes())
-            .map_err(|error| ApiError::new(error.code, error.message))?;
-        self.commit_access_op(AccessOp::SetSecret { name, encrypted }, &reason, &id).await
+pub async fn set_secret(services: &Services, request: v1::SetSecretRequest) -> AccessOpResult {
+    let v1::SetSecretRequest { name, value, reason, id } = require_encryption(request)?;
+    let name = parse_name("name", &name)?;
+    if value.is_empty() {
+        return Err(bad_request("value: empty").into());
     }
+    services.require_keys()?;
+    let encrypted = services
+        .cluster
+        .keyring()
+        .encrypt_secret(name.as_str(), value.as_bytes())
+        .map_err(|error| ApiError::new(error.code, error.message))?;
+    services.commit_access_op(AccessOp::SetSecret { name, encrypted }, &reason, &id).await
+}
 
-    async fn remove_secret(&self, request: Request<v1::RemoveSecretRequest>) -> AccessOpResult {
-        let v1::RemoveSecretRequest { name, reason, id } = request.into_inner();
-        self.commit_access_op(AccessOp::RemoveSecret { name: parse_name("name", &name)? }, &reason, &id).await
-    }
+pub async fn remove_secret(services: &Services, request: v1::RemoveSecretRequest) -> AccessOpResult {
+    let v1::RemoveSecretRequest { name, reason, id } = request;
+    services.commit_access_op(AccessOp::RemoveSecret { name: parse_name("name", &name)? }, &reason, &id).await
 }
 
 impl Services {
     async fn commit_access_op(&self, op: AccessOp, reason: &str, id: &str) -> AccessOpResult {
         self.require_keys()?;
         let command = with_request_id(id, Operation::Access(op).into_command(RequestOrigin::new(caller().name(""), reason)))?;
-        Ok(Response::new(v1::AccessDeedResponse { log_index: commit_and_wait(&self.cluster, command).await? }))
+        Ok(v1::AccessDeedResponse { log_index: commit_and_wait(&self.cluster, command).await? })
     }
 
     /// Revokes all sessions and tokens of a user. Loops until none is left, because an attacker with a stolen session may be creating
@@ -211,7 +208,7 @@ impl Services {
         while let Some(id) = self.cluster.read(next_to_revoke) {
             self.commit_access_op(AccessOp::Revoke { id }, reason, "").await?;
         }
-        Ok(Response::new(v1::AccessDeedResponse { log_index: self.cluster.read(Machine::applied) }))
+        Ok(v1::AccessDeedResponse { log_index: self.cluster.read(Machine::applied) })
     }
 
     /// Fails if the site has no keys yet, so that the caller learns to create them first. If the site has keys, the state machine checks
@@ -222,11 +219,11 @@ impl Services {
     }
 }
 
-/// Unwraps a request that contains or returns a secret. Fails if it crossed a network without TLS.
-fn require_encryption<T>(request: Request<T>) -> Result<T, ApiError> {
+/// Passes on a request that contains or returns a secret. Fails if it crossed a network without TLS.
+fn require_encryption<T>(request: T) -> Result<T, ApiError> {
     let unencrypted =
         || ApiError::new(ErrorCode::TokenInClear, "passwords, tokens and secrets require TLS; any that was just sent may have been read");
-    caller().is_private.then(|| request.into_inner()).ok_or_else(unencrypted)
+    caller().is_private.then_some(request).ok_or_else(unencrypted)
 }
 
 fn parse_name(field: &str, text: &str) -> Result<Name, ApiError> {

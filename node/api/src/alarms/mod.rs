@@ -29,7 +29,7 @@ const JOURNAL_LIST_DEFAULT: usize = 100;
 ///
 /// # Errors
 /// Fails if a requested alarm does not exist.
-pub fn list(cluster: &Cluster, request: &v1::ListAlarmsRequest) -> Result<v1::ListAlarmsResponse, ApiError> {
+pub async fn list(cluster: &Cluster, request: v1::ListAlarmsRequest) -> Result<v1::ListAlarmsResponse, ApiError> {
     let requested = request.alarms.iter().map(|text| parse(text)).collect::<Result<BTreeSet<AlarmId>, _>>()?;
     cluster.read(|machine| {
         if let Some(unknown) = requested.iter().find(|id| machine.alarm(id).is_none()) {
@@ -72,14 +72,13 @@ pub(crate) fn statuses(machine: &Machine, all: bool) -> Vec<v1::AlarmStatus> {
 }
 
 /// Returns entries of the alarm journal, newest first.
-#[must_use]
-pub fn journal(cluster: &Cluster, request: &v1::ListAlarmJournalRequest) -> v1::ListAlarmJournalResponse {
+pub async fn journal(cluster: &Cluster, request: v1::ListAlarmJournalRequest) -> Result<v1::ListAlarmJournalResponse, ApiError> {
     let limit = if request.limit == 0 { JOURNAL_LIST_DEFAULT } else { (request.limit as usize).min(JOURNAL_LIST_MAX) };
     let before = if request.before == 0 { u64::MAX } else { request.before };
     cluster.read(|machine| {
         let newest_first = machine.alarm_journal().rev().filter(|entry| entry.number < before);
         let matching = newest_first.filter(|entry| request.alarm.is_empty() || entry.alarm.as_str() == request.alarm);
-        v1::ListAlarmJournalResponse { entries: matching.take(limit).map(|entry| wire::entry(entry)).collect() }
+        Ok(v1::ListAlarmJournalResponse { entries: matching.take(limit).map(|entry| wire::entry(entry)).collect() })
     })
 }
 
@@ -106,36 +105,33 @@ pub async fn shelve(cluster: &Proposals, request: v1::ShelveAlarmRequest) -> Res
     commit_alarm_op(cluster, &id, &alarm, AlarmOp::Shelve { until }, RequestOrigin::new(actor, reason)).await
 }
 
-/// An alarm operation whose only argument is a reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SimpleAlarmOp {
-    Unshelve,
-    OutOfService,
-    ReturnToService,
-    /// Resets a latched alarm.
-    Reset,
-    /// Adds a comment.
-    Comment,
+pub async fn unshelve(cluster: &Proposals, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
+    run_simple_op(cluster, AlarmOp::Unshelve, request).await
+}
+
+pub async fn take_out_of_service(cluster: &Proposals, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
+    run_simple_op(cluster, AlarmOp::OutOfService, request).await
+}
+
+pub async fn return_to_service(cluster: &Proposals, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
+    run_simple_op(cluster, AlarmOp::ReturnToService, request).await
+}
+
+pub async fn reset(cluster: &Proposals, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
+    run_simple_op(cluster, AlarmOp::Reset, request).await
+}
+
+pub async fn comment(cluster: &Proposals, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
+    run_simple_op(cluster, AlarmOp::Comment, request).await
 }
 
 /// Runs an alarm operation that needs only a reason.
 ///
 /// # Errors
 /// Fails if the alarm does not exist, its state does not allow the operation, or no quorum commits it in time.
-pub async fn run_simple_op(
-    cluster: &Proposals,
-    op: SimpleAlarmOp,
-    request: v1::AlarmDeedRequest,
-) -> Result<v1::AlarmDeedResponse, ApiError> {
+async fn run_simple_op(cluster: &Proposals, op: AlarmOp, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
     let v1::AlarmDeedRequest { alarm, actor, reason, id } = request;
     let alarm = parse(&alarm)?;
-    let op = match op {
-        SimpleAlarmOp::Unshelve => AlarmOp::Unshelve,
-        SimpleAlarmOp::OutOfService => AlarmOp::OutOfService,
-        SimpleAlarmOp::ReturnToService => AlarmOp::ReturnToService,
-        SimpleAlarmOp::Reset => AlarmOp::Reset,
-        SimpleAlarmOp::Comment => AlarmOp::Comment,
-    };
     commit_alarm_op(cluster, &id, &alarm, op, RequestOrigin::new(actor, reason)).await
 }
 

@@ -97,12 +97,12 @@ impl Caller {
         CALLER.scope(self.clone(), future)
     }
 
-    pub const fn is_authenticated(&self) -> bool {
+    pub(crate) const fn is_authenticated(&self) -> bool {
         self.identity.is_some()
     }
 
     /// Returns the authenticated name, or `claimed` if the caller is not authenticated.
-    pub fn name(&self, claimed: &str) -> String {
+    pub(crate) fn name(&self, claimed: &str) -> String {
         self.identity.as_ref().map_or(claimed, |identity| &identity.name).to_owned()
     }
 
@@ -111,7 +111,7 @@ impl Caller {
         self.identity.as_ref()?.user.as_ref()
     }
 
-    pub fn credential_id(&self) -> Option<CredentialId> {
+    pub(crate) fn credential_id(&self) -> Option<CredentialId> {
         match self.identity.as_ref()?.credential {
             Authentication::Credential(id) => Some(id),
             Authentication::Local(_) => None,
@@ -138,7 +138,7 @@ impl Caller {
     }
 
     /// Checks that the caller is authenticated and was granted the permission at `target`, whether or not the site requires authentication.
-    pub fn is_granted(&self, permission: Permission, target: &AccessTarget) -> bool {
+    pub(crate) fn is_granted(&self, permission: Permission, target: &AccessTarget) -> bool {
         self.identity.as_ref().is_some_and(|identity| allows(&identity.grants, permission, target, &identity.site))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Authenticator, ConnectionState};
 use crate::auth::secret;
-use axum::http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, header};
 use labkeeper_machine::access::{Digest, digest};
 use std::net::{IpAddr, SocketAddr};
 

@@ -2,12 +2,11 @@
 //! then has the same origin as the API. Only the `Host` header reveals this.
 
 use crate::auth::Authenticator;
-use axum::extract::Request;
-use axum::http::header;
+use http::{Request, header};
 use std::net::IpAddr;
 
 /// Returns the host and port that a request was sent to.
-pub fn request_authority(request: &Request) -> Option<&str> {
+pub fn request_authority<B>(request: &Request<B>) -> Option<&str> {
     let from_header = || request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or_default());
     request.uri().authority().map(|authority| authority.as_str()).or_else(from_header)
 }

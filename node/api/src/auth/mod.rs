@@ -22,8 +22,7 @@ pub mod host_names;
 mod limiter;
 pub(crate) mod login;
 mod origin;
-mod permissions;
-mod reauthorize;
+mod policy;
 pub(crate) mod secret;
 mod throttle;
 
@@ -34,8 +33,7 @@ pub use credentials::{RequestCredentials, find_token};
 pub use delegated::DelegatedCaller;
 pub use limiter::{ConcurrencyLimiter, LimiterSlot};
 pub use origin::check_origin;
-pub use permissions::{AccessRequirement, CallPolicy};
-pub use reauthorize::ReauthorizingBody;
+pub use policy::{AccessRequirement, CallPolicy};
 
 use crate::auth::host_names::host_of;
 use crate::auth::login::Logins;
@@ -308,7 +306,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// Fails if the caller lacks the permission. The denial is recorded.
-    pub fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
+    pub(crate) fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
         let caller = caller();
         caller.require_permission(permission, target).inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))
     }
@@ -364,7 +362,7 @@ impl AuthorizedCall {
 
     /// Waits until the call would be denied: the token has expired or was revoked, the permission was removed, or authentication was turned
     /// on.
-    pub(crate) async fn wait_until_denied(&self) -> ApiError {
+    pub async fn wait_until_denied(&self) -> ApiError {
         loop {
             sleep(REAUTHORIZE_INTERVAL).await;
             if let Err(error) = self.reauthorize() {

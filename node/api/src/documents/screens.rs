@@ -33,6 +33,18 @@ pub async fn read_with_image(cluster: &Proposals, image_hash: &str) -> Result<Ar
     read(cluster, is_missing).await
 }
 
+pub async fn list_screens(cluster: &Proposals, request: v1::ListScreensRequest) -> Result<v1::ListScreensResponse, ApiError> {
+    Ok(list(&*read_at_least(cluster, request.min_version).await?, request.unless_version))
+}
+
+pub async fn get_screen(cluster: &Proposals, request: v1::GetScreenRequest) -> Result<v1::GetScreenResponse, ApiError> {
+    get(cluster, &*read_at_least(cluster, request.min_version).await?, &request.name, request.revision)
+}
+
+pub async fn get_image(cluster: &Proposals, request: v1::GetImageRequest) -> Result<v1::GetImageResponse, ApiError> {
+    image(&*read_with_image(cluster, &request.hash).await?, &request.hash)
+}
+
 /// Lists the screens. If several have the start flag, the one that was saved last is the start page.
 pub fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensResponse {
     if unless_version == Some(store.version) {

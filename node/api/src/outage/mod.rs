@@ -28,7 +28,7 @@ const DIFFERENCES_MAX: usize = 50;
 ///
 /// # Errors
 /// Fails without a quorum. Work is suspended only when control returns, so the list would be incomplete.
-pub async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
+pub async fn list(tags: &Tags, _: v1::ListSuspendedWorkRequest) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
     try_catch_up(&tags.cluster).await?;
     let mut items: Vec<(Work, Outage)> = tags.cluster.read(|machine| {
         let listed = machine.suspended_work().filter(|(work, _)| machine.suspended_parent(work).is_none());
@@ -43,11 +43,19 @@ pub async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError
     Ok(v1::ListSuspendedWorkResponse { work: items.iter().map(|(work, outage)| to_wire(tags, work, outage, &samples)).collect(), total })
 }
 
+pub async fn resume(services: &Services, request: v1::ResolveWorkRequest) -> Result<v1::ResolveWorkResponse, ApiError> {
+    resolve(services, request, true).await
+}
+
+pub async fn end(services: &Services, request: v1::ResolveWorkRequest) -> Result<v1::ResolveWorkResponse, ApiError> {
+    resolve(services, request, false).await
+}
+
 /// Resumes or ends one item.
 ///
 /// # Errors
 /// Fails if the item is not suspended, the decision is refused, or no quorum commits it in time.
-pub async fn resolve(services: &Services, request: v1::ResolveWorkRequest, resume: bool) -> Result<v1::ResolveWorkResponse, ApiError> {
+async fn resolve(services: &Services, request: v1::ResolveWorkRequest, resume: bool) -> Result<v1::ResolveWorkResponse, ApiError> {
     let v1::ResolveWorkRequest { name, id, actor, reason } = request;
     let message = "name: expected program/DEVICE, restore/ID or ramp/TAG, as `labkeeper outage` lists them";
     let work = Work::parse(&name).ok_or_else(|| ApiError::new(ErrorCode::BadRequest, message))?;

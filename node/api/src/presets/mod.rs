@@ -31,7 +31,7 @@ pub(crate) async fn try_catch_up(cluster: &Cluster) -> Result<(), ApiError> {
 }
 
 /// Lists the presets.
-pub async fn list(cluster: &Proposals) -> v1::ListPresetsResponse {
+pub async fn list(cluster: &Proposals, _: v1::ListPresetsRequest) -> Result<v1::ListPresetsResponse, ApiError> {
     let _ = try_catch_up(cluster).await;
     let store = documents::local(cluster);
     let mut presets = Vec::new();
@@ -40,7 +40,7 @@ pub async fn list(cluster: &Proposals) -> v1::ListPresetsResponse {
         let (row_count, revision) = (u32::try_from(row_count).unwrap_or(u32::MAX), Some(documents::revision_to_wire(revision)));
         presets.push(v1::PresetSummary { name: name.to_owned(), description, row_count, revision });
     }
-    v1::ListPresetsResponse { presets }
+    Ok(v1::ListPresetsResponse { presets })
 }
 
 /// # Errors

@@ -2,8 +2,8 @@
 //! and the parts together carry the same data. Does no I/O.
 
 use crate::pagination::PageBudget;
-use axum::body::Bytes;
 use prost::Message;
+use prost::bytes::Bytes;
 use prost::encoding;
 
 /// Encodes a sequence of size-limited messages.

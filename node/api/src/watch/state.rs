@@ -10,13 +10,13 @@
 
 use super::pages::PageEncoder;
 use super::{columns, packed, parts, sample};
-use axum::body::Bytes;
 use labkeeper_field::telemetry::deadband::REPORT_INTERVAL_MAX;
 use labkeeper_field::telemetry::latest::MeasuredSample;
 use labkeeper_field::telemetry::readings::{QualityContext, effective_quality, effective_sample, quality_message};
 use labkeeper_model::{Sample, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use prost::Message as _;
+use prost::bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

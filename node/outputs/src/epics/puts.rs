@@ -250,7 +250,7 @@ async fn post_fresh_samples(hub: &Hub, mut tags: Vec<TagPath>) {
     tags.dedup();
     for path in tags {
         let request = v1::GetTagsRequest { selectors: vec![path.to_string()], ..Default::default() };
-        let reading = hub.services.tags.get(&request).await.ok().and_then(|mut response| response.tags.pop());
+        let reading = hub.services.tags.get(request).await.ok().and_then(|mut response| response.tags.pop());
         let sample = reading.and_then(|reading| Sample::try_from(reading.sample?).ok()).filter(|sample| sample.quality == Quality::Good);
         hub.change_tag(&path, |entry| entry.fetched = sample);
     }

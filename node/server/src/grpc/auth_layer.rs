@@ -1,12 +1,14 @@
 //! The tower layer that authenticates, authorizes and limits every gRPC call.
 
 use super::offload::offload;
+use crate::reauthorize::ReauthorizingBody;
+use crate::rpc;
 use axum::http::header::DATE;
 use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use futures::future::BoxFuture;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use labkeeper_api::auth::{AccessRequirement, Authenticator, CallPolicy, ConnectionState, ReauthorizingBody};
+use labkeeper_api::auth::{AccessRequirement, Authenticator, CallPolicy, ConnectionState};
 use labkeeper_api::error::ApiError;
 use labkeeper_keys::{ActiveRequest, Transport};
 use labkeeper_model::ErrorCode;
@@ -48,7 +50,7 @@ where
         let path = request.uri().path();
         let call = Call::at(path);
         let default_policy = || if path.starts_with("/grpc.health.v1.Health/") { CallPolicy::HEALTH } else { CallPolicy::REFLECTION };
-        let mut policy = call.map_or_else(default_policy, CallPolicy::from);
+        let mut policy = call.map_or_else(default_policy, rpc::policy);
         let is_peer_call = policy.requirement == AccessRequirement::Node;
         if is_peer_call {
             if let Err(status) = self.auth.cluster().authorize_peer_call(&connection.arrival, path) {

@@ -1,30 +1,16 @@
 //! The gRPC server. It serves the client services and the node-to-node services on one port. Reflection and the standard health service are
 //! included, so that grpcurl and grpc-health-probe work without configuration.
 
-mod alarms;
-mod arrays;
-mod audit;
 mod auth_layer;
-mod client;
-mod control;
-mod device;
-mod documents;
 mod fair_write;
-mod history;
-mod logbook;
-mod notifications;
+pub(crate) mod method;
 mod offload;
-mod outage;
 mod peer;
-mod pre_encoded;
-mod presets;
-mod recovery;
-mod runs;
-mod site_server;
-mod tree;
+pub(crate) mod pre_encoded;
+pub(crate) mod streams;
 mod web;
 
-use crate::Handlers;
+use crate::rpc::{self, Rpc};
 use auth_layer::AuthService;
 use fair_write::YieldingStream;
 use futures::TryStreamExt as _;
@@ -32,44 +18,26 @@ use futures::future::BoxFuture;
 use labkeeper_api::services::Services;
 use labkeeper_api::status::StatusSource;
 use labkeeper_keys::Port;
-use labkeeper_proto::DESCRIPTORS;
-use labkeeper_proto::v1::access_service_server::AccessServiceServer;
-use labkeeper_proto::v1::alarm_service_server::AlarmServiceServer;
-use labkeeper_proto::v1::array_service_server::ArrayServiceServer;
-use labkeeper_proto::v1::audit_service_server::AuditServiceServer;
-use labkeeper_proto::v1::cluster_service_server::ClusterServiceServer;
-use labkeeper_proto::v1::command_service_server::CommandServiceServer;
-use labkeeper_proto::v1::control_service_server::ControlServiceServer;
-use labkeeper_proto::v1::device_service_server::DeviceServiceServer;
-use labkeeper_proto::v1::document_service_server::DocumentServiceServer;
-use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
-use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
-use labkeeper_proto::v1::key_service_server::KeyServiceServer;
-use labkeeper_proto::v1::logbook_service_server::LogbookServiceServer;
-use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
-use labkeeper_proto::v1::outage_service_server::OutageServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
-use labkeeper_proto::v1::preset_service_server::PresetServiceServer;
-use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
-use labkeeper_proto::v1::run_service_server::RunServiceServer;
-use labkeeper_proto::v1::screen_service_server::ScreenServiceServer;
-use labkeeper_proto::v1::tag_service_server::TagServiceServer;
-use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
+use labkeeper_proto::{Call, DESCRIPTORS};
 use labkeeper_raft::network::MESSAGE_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
-use tonic::service::LayerExt as _;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
-use tower::util::MapResponseLayer;
+use tower::service_fn;
 
-/// Maximum size of a client's message. A site configuration with 100,000 tags has about 20 MB.
-const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of a client's message, except in the services of `message_bytes_max`. It is the default of gRPC libraries.
+const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
+/// Maximum size of a message with a site configuration. One with 100,000 tags has about 20 MB.
+const SITE_BYTES_MAX: usize = 32 << 20;
 /// Maximum concurrent requests per connection. A script has one or two, and a gateway for a whole lab a few hundred.
 const REQUESTS_PER_CONNECTION_MAX: usize = 1_024;
 /// A dead connection is detected within two of these intervals.
@@ -106,10 +74,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
     let incoming = port.try_filter_map(|connection| {
         std::future::ready(Ok(services.cluster.auth().accept_connection(connection, false).map(YieldingStream::new)))
     });
-    // Every service for clients accepts gzip, because a client may enable it for its whole channel. It shrinks a site configuration to a
-    // tenth. A service's size limit also applies to the decompressed message.
-    let site = site_server::SiteServer(Arc::new(Handlers(services.clone())));
-    let peer = PeerServiceServer::new(Handlers(services.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX).accept_compressed(Gzip);
+    let peer = PeerServiceServer::new(peer::Peer(services.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX).accept_compressed(Gzip);
     let served = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
@@ -117,52 +82,37 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .accept_http1(true)
         .layer(web::layer(&services.cluster))
         .layer(tower::layer::layer_fn(move |services| AuthService { auth: auth.clone(), clients: clients.clone(), services }))
+        .add_routes(client_routes(&Arc::new(services.clone())))
         .add_service(health_service.accept_compressed(Gzip))
         .add_service(reflection_v1.accept_compressed(Gzip))
         .add_service(reflection_v1alpha.accept_compressed(Gzip))
-        .add_service(
-            MapResponseLayer::new(pre_encoded::replace_body)
-                .named_layer(TagServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip)),
-        )
-        .add_service(CommandServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(site)
-        .add_service(ClusterServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(ControlServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(InterlockServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(TreeServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(RecoveryServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(DeviceServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(
-            DocumentServiceServer::new(Handlers(services.clone()))
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(labkeeper_api::documents::REQUEST_BYTES_MAX),
-        )
-        .add_service(
-            ScreenServiceServer::new(Handlers(services.clone()))
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(labkeeper_api::documents::REQUEST_BYTES_MAX),
-        )
-        .add_service(ArrayServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(AlarmServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(AccessServiceServer::new(services.clone()).accept_compressed(Gzip))
-        .add_service(KeyServiceServer::new(services.clone()).accept_compressed(Gzip))
-        .add_service(PresetServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(AuditServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(LogbookServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(NoticeServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(OutageServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(RunServiceServer::new(Handlers(services.clone())).accept_compressed(Gzip))
-        .add_service(
-            HistoryServiceServer::new(Handlers(services.clone()))
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(labkeeper_api::history::ingest::MESSAGE_BYTES_MAX),
-        )
         .add_service(services.cluster.service())
         .add_service(peer)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await;
     health_task.abort();
     served.map_err(|error| error.to_string())
+}
+
+/// Routes each call of the table to its method.
+fn client_routes(services: &Arc<Services>) -> Routes {
+    let mut router = Routes::default().into_axum_router();
+    for &call in Call::ALL {
+        let Some(method) = &Rpc::of(call).method else { continue };
+        let (services, bytes_max) = (services.clone(), message_bytes_max(call));
+        let serve = move |request: axum::extract::Request| (method.serve)(services.clone(), bytes_max, request.map(Body::new));
+        router = router.route_service(call.path(), service_fn(serve));
+    }
+    router.into()
+}
+
+fn message_bytes_max(call: Call) -> usize {
+    match call.path().split(['.', '/']).nth(3) {
+        Some("DocumentService" | "ScreenService") => labkeeper_api::documents::REQUEST_BYTES_MAX,
+        Some("HistoryService") => labkeeper_api::history::ingest::MESSAGE_BYTES_MAX,
+        _ if rpc::policy(call).is_large => SITE_BYTES_MAX,
+        _ => MESSAGE_BYTES_DEFAULT,
+    }
 }
 
 /// Updates the standard health service. It reports "serving" while the node can accept commands, and "not serving" during startup, during

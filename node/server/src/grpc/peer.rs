@@ -1,8 +1,8 @@
 //! `PeerService`: the calls that nodes make to each other. Leader-only calls are served or rejected here, and never forwarded again.
 
-use crate::Handlers;
 use labkeeper_api::error::ApiError;
 use labkeeper_api::keys::arrival;
+use labkeeper_api::services::Services;
 use labkeeper_field::telemetry::{file_sync, history_sync, relay};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
@@ -15,8 +15,17 @@ use tonic::{Request, Response, Status};
 /// Messages queued between a relay's task and its connection. Later samples are conflated.
 const RELAY_QUEUE: usize = 1;
 
+pub(super) struct Peer(pub(super) Services);
+
+impl std::ops::Deref for Peer {
+    type Target = Services;
+    fn deref(&self) -> &Services {
+        &self.0
+    }
+}
+
 #[tonic::async_trait]
-impl PeerService for Handlers {
+impl PeerService for Peer {
     type WatchOwnedStream = ReceiverStream<Result<v1::WatchOwnedResponse, Status>>;
 
     async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {

@@ -3,34 +3,57 @@
 //! tonic would encode every message of every stream. To avoid that, a handler returns an empty stream and puts a [`PreEncodedStream`] into
 //! the response's extensions. [`replace_body`] then substitutes it for the empty body.
 
+use super::method::{Coder, Method};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Response};
 use futures::stream::{self, Stream, StreamExt as _};
 use http_body_util::BodyExt as _;
+use labkeeper_api::services::Services;
 use labkeeper_api::watch::{WatchUpdate, Watcher};
+use labkeeper_proto::v1;
 use prost::bytes::{BufMut as _, BytesMut};
 use prost::encoding;
 use std::convert::Infallible;
+use std::future::ready;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Request, Status};
+use tower::service_fn;
 
 /// Field `skipped` of `WatchTagsResponse`.
 const SKIPPED_FIELD: u32 = 3;
 
+type Placeholder = stream::Empty<Result<v1::WatchTagsResponse, Status>>;
+
 /// The source of a response's messages, in place of its tonic stream.
 #[derive(Clone)]
-pub(super) struct PreEncodedStream {
-    pub watcher: Watcher,
+struct PreEncodedStream {
+    watcher: Watcher,
     /// Maximum entries per message, or 0 for no limit.
-    pub page_size: u32,
+    page_size: u32,
     /// Whether samples are sent in columns.
-    pub columns: bool,
+    columns: bool,
     /// Ends the stream.
-    pub stop: CancellationToken,
+    stop: CancellationToken,
+}
+
+/// Returns the method of `WatchTags`.
+pub(crate) fn watch_tags() -> Method {
+    Method::new(true, |mut coder: Coder<v1::WatchTagsRequest, v1::WatchTagsResponse>, services, request| async move {
+        let respond = move |request: Request<v1::WatchTagsRequest>| ready(start_watching(&services, request.into_inner()));
+        replace_body(coder.server_streaming(service_fn(respond), request).await)
+    })
+}
+
+fn start_watching(services: &Services, request: v1::WatchTagsRequest) -> Result<tonic::Response<Placeholder>, Status> {
+    let v1::WatchTagsRequest { selectors, rate_hz_max, page_size, columns } = request;
+    let watcher = services.tags.watch(selectors, rate_hz_max)?;
+    let mut response = tonic::Response::new(stream::empty());
+    response.extensions_mut().insert(PreEncodedStream { watcher, page_size, columns, stop: services.stop.clone() });
+    Ok(response)
 }
 
 /// Replaces the body of a response that carries a [`PreEncodedStream`].
-pub(super) fn replace_body(mut response: Response<tonic::body::Body>) -> Response<tonic::body::Body> {
+fn replace_body(mut response: Response<tonic::body::Body>) -> Response<tonic::body::Body> {
     let Some(source) = response.extensions_mut().remove() else { return response };
     let messages = Body::from_stream(body_chunks(source));
     response.map(|_| tonic::body::Body::new(messages.with_trailers(async { Some(Ok(ok_trailers())) })))

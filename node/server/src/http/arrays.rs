@@ -1,7 +1,8 @@
 //! `GET /api/v1/array?tag=TAG`. The body is one line with the first `GetArrayResponse` as JSON, followed by the array's raw bytes.
 
 use super::HttpState;
-use super::routes::{Parameters, parameters};
+use super::error::HttpError;
+use super::request::{Parameters, query};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -15,12 +16,12 @@ use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ArrayQuery {
+pub(crate) struct ArrayQuery {
     tag: String,
 }
 
-pub(super) async fn get(State(state): State<HttpState>, query: Parameters<ArrayQuery>) -> Result<Response, ApiError> {
-    let request = v1::GetArrayRequest { tag: parameters(query)?.tag, forwarded: false };
+pub(crate) async fn get(State(state): State<HttpState>, parameters: Parameters<ArrayQuery>) -> Result<Response, HttpError> {
+    let request = v1::GetArrayRequest { tag: query(parameters)?.tag, forwarded: false };
     let messages = arrays::get(&state.services, request).await?;
     let body = Body::from_stream(messages.map(|message| message.and_then(encode)));
     Ok(([(CONTENT_TYPE, "application/octet-stream")], body).into_response())

@@ -4,6 +4,7 @@
 //! rejected, because a browser on the lab's network would give them access to the lab. A request without an `Origin` comes from a program,
 //! not from a page.
 
+use super::error::HttpError;
 use super::middleware::HttpAuthContext;
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -31,7 +32,7 @@ pub(super) async fn check_cors(
             error.message
         );
         auth.record_denial(Caller::unauthenticated(&context.credentials).denial("HTTP", error.code));
-        return error.into_response();
+        return HttpError(error).into_response();
     }
     let mut response = if request.method() == Method::OPTIONS { StatusCode::NO_CONTENT.into_response() } else { next.run(request).await };
     let headers = response.headers_mut();

@@ -42,12 +42,12 @@ pub(super) async fn readyz(State(state): State<HttpState>, headers: HeaderMap) -
 }
 
 /// Serves the metrics as OpenMetrics if the client requests it, and otherwise in the Prometheus text format.
-pub(super) async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+pub(crate) async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
     metrics_response(&headers, state.metrics.encode(&state.services.status))
 }
 
 /// Serves the values of the tags that this node owns, in the same formats.
-pub(super) async fn tags(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+pub(crate) async fn tags(State(state): State<HttpState>, headers: HeaderMap) -> Response {
     metrics_response(&headers, super::tag_metrics::encode_owned_tags(&state.services.tags))
 }
 

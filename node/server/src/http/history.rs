@@ -1,7 +1,8 @@
 //! HTTP routes for history: queries as JSON or CSV, and CSV import.
 
 use super::HttpState;
-use super::routes::{Body as RequestBody, JsonResult, Parameters, body_bytes, parameters};
+use super::error::{HttpError, JsonResult};
+use super::request::{Body as RequestBody, Parameters, body_bytes, query};
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -44,12 +45,12 @@ enum Format {
 }
 
 /// `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv`. Times are UTC in milliseconds; negative ones count back from now.
-pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<(String, String)>>) -> Result<Response, ApiError> {
-    let (request, format) = parse_query(parameters(query)?)?;
+pub(crate) async fn get(State(state): State<HttpState>, parameters: Parameters<Vec<(String, String)>>) -> Result<Response, HttpError> {
+    let (request, format) = parse_query(query(parameters)?)?;
     let run_query = || state.services.history.query(&request);
     match format {
-        Format::Csv => return csv_response(request.points_max > 0, run_query).await,
-        Format::Wide { every_ms } => return wide_response(&state.services.history, &request, every_ms).await,
+        Format::Csv => return Ok(csv_response(request.points_max > 0, run_query).await?),
+        Format::Wide { every_ms } => return Ok(wide_response(&state.services.history, &request, every_ms).await?),
         Format::Json => {}
     }
     let mut messages = run_query().await?;
@@ -60,7 +61,7 @@ pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<
         rows += rows_of(&message);
         if rows > JSON_ROWS_MAX {
             let problem = format!("more than {JSON_ROWS_MAX} rows; request a shorter period, set points, or use format=csv");
-            return Err(ApiError::new(ErrorCode::TooLarge, problem));
+            return Err(ApiError::new(ErrorCode::TooLarge, problem).into());
         }
         response.tags.extend(message.tags);
     }
@@ -134,7 +135,7 @@ async fn wide_response(history: &History, request: &v1::QueryHistoryRequest, eve
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct IngestQuery {
+pub(crate) struct IngestQuery {
     #[serde(default)]
     zone: String,
     dates: Option<DateOrder>,
@@ -153,12 +154,12 @@ pub(super) struct IngestQuery {
 }
 
 /// `POST /api/v1/history`: imports a CSV file with the columns tag, time and value, or with time and one column per tag.
-pub(super) async fn ingest(
+pub(crate) async fn ingest(
     State(state): State<HttpState>,
-    query: Parameters<IngestQuery>,
+    parameters: Parameters<IngestQuery>,
     body: RequestBody,
 ) -> JsonResult<v1::IngestHistoryResponse> {
-    let IngestQuery { zone, dates, time, encoding, undeclared, dry_run, keep_existing, actor, source } = parameters(query)?;
+    let IngestQuery { zone, dates, time, encoding, undeclared, dry_run, keep_existing, actor, source } = query(parameters)?;
     let _slot = state.services.history.acquire_query_slot()?;
     let zone = if zone.is_empty() {
         None

@@ -41,7 +41,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 /// A live socket is authorized with the permission of this call.
-pub(super) const CALL: Call = Call::WatchTags;
+const CALL: Call = Call::WatchTags;
 /// How long a client has to subscribe, and to ask for snapshots in parts, before it gets all tags in one message. It allows for a few round
 /// trips on a high-latency link.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ const ALARMS_QUEUE_LEN: usize = 100;
 /// clients.
 const FILTERS_MAX: usize = 8;
 
-pub(super) async fn upgrade(
+pub(crate) async fn upgrade(
     State(api): State<ReadOnlyApi>,
     Extension(context): Extension<HttpAuthContext>,
     socket: WebSocketUpgrade,

@@ -1,6 +1,7 @@
 //! The first middleware of every HTTP request. It extracts the credentials, rejects tokens in URLs and unknown `Host` headers, and
 //! redirects pages to HTTPS on a site with authentication.
 
+use super::error::HttpError;
 use super::listener::HttpConnection;
 use super::{HttpPortKind, assets};
 use axum::body::{Body, HttpBody as _};
@@ -25,7 +26,7 @@ const PUBLIC_PATHS: [&str; 3] = ["/healthz", "/readyz", "/ca.crt"];
 
 /// The authentication context of an HTTP request, before its call is authorized.
 #[derive(Clone)]
-pub(super) struct HttpAuthContext {
+pub(crate) struct HttpAuthContext {
     auth: Arc<Authenticator>,
     port_kind: HttpPortKind,
     pub(super) credentials: RequestCredentials,
@@ -39,7 +40,7 @@ impl HttpAuthContext {
     /// # Errors
     /// See [`Authenticator::authorize_call`].
     pub(super) async fn authorize_call(&self, call: Call, is_activity: bool) -> Result<AuthorizedCall, ApiError> {
-        let policy = CallPolicy { is_activity, ..call.into() };
+        let policy = CallPolicy { is_activity, ..crate::rpc::policy(call) };
         let policy = match self.port_kind {
             HttpPortKind::Full => policy,
             HttpPortKind::ReadOnly { allow_anonymous: false } => CallPolicy { is_always_enforced: true, ..policy },
@@ -117,7 +118,7 @@ pub(super) async fn check_request(
     let active = if PUBLIC_PATHS.contains(&request.uri().path()) { Ok(ActiveRequest::default()) } else { connection.begin_request() };
     let active = match active {
         Ok(active) => Arc::new(active),
-        Err(error) => return error.into_response(),
+        Err(error) => return HttpError(error).into_response(),
     };
     let mut context = HttpAuthContext { credentials: auth.read_credentials(connection, request.headers()), auth, port_kind, active };
     let is_lite = request.uri().path() == "/lite";
@@ -126,7 +127,7 @@ pub(super) async fn check_request(
     }
     if let Err(error) = context.check_url_and_host(&request) {
         context.auth.record_denial(Caller::unauthenticated(&context.credentials).denial("HTTP", error.code));
-        return error.into_response();
+        return HttpError(error).into_response();
     }
     if let Some(redirect) = context.https_redirect(&request) {
         return redirect.into_response();

@@ -17,7 +17,7 @@ use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
 /// Returns the same content as [`labkeeper_api::site::get`] without pages.
-pub(super) async fn get(State(state): State<HttpState>) -> Response {
+pub(crate) async fn get(State(state): State<HttpState>) -> Response {
     let (version, site) = state.services.cluster.read(|machine| (machine.site_version(), machine.site().clone()));
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| Json(ResponseJson::new(version, &site, may_see_secrets)).into_response())

@@ -17,8 +17,9 @@ mod value;
 mod values;
 
 use super::assets;
+use super::error::HttpError;
 use super::read_only::ReadOnlyApi;
-use super::routes::{Parameters, parameters};
+use super::request::{Parameters, query};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Response, StatusCode};
@@ -32,10 +33,10 @@ use values::VALUES_MAX;
 /// Cached for an hour, so that auto-refresh does not fetch the stylesheet each time over a slow link.
 const STYLE_CACHING: &str = "max-age=3600";
 
-pub(super) async fn show(State(api): State<ReadOnlyApi>, query: Parameters<LiteParams>) -> Response<Body> {
-    let params = match parameters(query) {
+pub(crate) async fn show(State(api): State<ReadOnlyApi>, parameters: Parameters<LiteParams>) -> Response<Body> {
+    let params = match query(parameters) {
         Ok(params) => params,
-        Err(error) => return error.into_response(),
+        Err(error) => return HttpError(error).into_response(),
     };
     let data = gather_page_data(&api, &params).await;
     // Use `no-store`, so that a cached page is never mistaken for the current state.
@@ -52,7 +53,7 @@ pub(super) async fn style() -> Response<Body> {
 
 async fn gather_page_data(api: &ReadOnlyApi, params: &LiteParams) -> PageData {
     let not_ready_reason = api.not_ready_reason();
-    let listed = api.alarms(&v1::ListAlarmsRequest::default());
+    let listed = api.alarms(v1::ListAlarmsRequest::default()).await;
     let alarms = alarms::needing_attention(listed.map(|response| response.alarms).unwrap_or_default());
     let alarm_tags: Vec<Selector> =
         alarms::shown(&alarms, params).iter().filter_map(|alarm| Selector::parse(alarms::tag_of(alarm)?).ok()).collect();
@@ -67,7 +68,7 @@ async fn gather_page_data(api: &ReadOnlyApi, params: &LiteParams) -> PageData {
         cluster: api.cluster(),
         alarms,
         alarm_readings: if alarm_tags.is_empty() { vec![] } else { api.readings(&alarm_tags) },
-        values: api.tags(&request).await,
+        values: api.tags(request).await,
         now: clock::now(),
     }
 }

@@ -17,6 +17,7 @@ use labkeeper_model::{CommandId, ErrorCode, LogIndex, Selector};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::live_response::Kind;
 use labkeeper_raft::{Cluster, RaftStatus};
+use std::sync::Arc;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tokio_util::task::AbortOnDropHandle;
@@ -26,8 +27,8 @@ const VIEWERS_MAX: usize = 50;
 const VIEWER_RATE_HZ_MAX: u32 = 2;
 
 #[derive(Clone)]
-pub(super) struct ReadOnlyApi {
-    services: Services,
+pub(crate) struct ReadOnlyApi {
+    services: Arc<Services>,
     /// Counts the viewers' sockets. Set only on the read-only port, where responses are also redacted.
     viewers: Option<ConcurrencyLimiter<()>>,
 }
@@ -39,7 +40,7 @@ impl FromRef<HttpState> for ReadOnlyApi {
 }
 
 impl ReadOnlyApi {
-    pub(super) fn for_viewers(services: Services) -> Self {
+    pub(super) fn for_viewers(services: Arc<Services>) -> Self {
         Self { services, viewers: Some(ConcurrencyLimiter::default()) }
     }
 
@@ -79,14 +80,14 @@ impl ReadOnlyApi {
         self.redact_if_needed(self.services.status.cluster_status(false), redact::cluster)
     }
 
-    pub(super) async fn tags(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
+    pub(super) async fn tags(&self, request: v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
         if !self.is_redacted() {
             return self.services.tags.get(request).await;
         }
         if request.linearizable {
             return Err(ApiError::new(ErrorCode::BadRequest, "linearizable: the read-only view supports only local reads"));
         }
-        let response = self.services.tags.get_local(request).await?;
+        let response = self.services.tags.get_local(&request).await?;
         Ok(v1::GetTagsResponse { tags: redact::readings(response.tags), ..response })
     }
 
@@ -94,8 +95,8 @@ impl ReadOnlyApi {
         self.redact_if_needed(self.services.tags.readings(globs), redact::readings)
     }
 
-    pub(super) fn alarms(&self, request: &v1::ListAlarmsRequest) -> Result<v1::ListAlarmsResponse, ApiError> {
-        let response = alarms::list(&self.services.cluster, request)?;
+    pub(super) async fn alarms(&self, request: v1::ListAlarmsRequest) -> Result<v1::ListAlarmsResponse, ApiError> {
+        let response = alarms::list(&self.services.cluster, request).await?;
         Ok(v1::ListAlarmsResponse { alarms: self.redact_if_needed(response.alarms, redact::alarms), ..response })
     }
 

@@ -1,51 +1,51 @@
 //! `RecoveryService`: serves backups and the end position of a node's log, which are needed to recover a site.
 
-use crate::Handlers;
+use crate::auth::caller;
+use crate::commit::authorize_via_log;
+use crate::error::ApiError;
+use crate::services::Services;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use labkeeper_api::auth::caller;
-use labkeeper_api::commit::authorize_via_log;
-use labkeeper_api::error::ApiError;
 use labkeeper_model::ErrorCode;
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_proto::v1;
-use labkeeper_proto::v1::recovery_service_server::RecoveryService;
 use labkeeper_raft::backup;
 use tokio::sync::Semaphore;
-use tonic::{Request, Response, Status};
 
 /// Bytes per message. Sending them takes a quarter of a second at 2 Mbit/s.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Limits the backups that are being created or sent. Four of the largest take 140 MB.
 static BACKUP_SLOTS: Semaphore = Semaphore::const_new(4);
 
-#[tonic::async_trait]
-impl RecoveryService for Handlers {
-    type GetBackupStream = BoxStream<'static, Result<v1::GetBackupResponse, Status>>;
+type BackupStream = BoxStream<'static, Result<v1::GetBackupResponse, ApiError>>;
 
-    async fn get_backup(&self, _: Request<v1::GetBackupRequest>) -> Result<Response<Self::GetBackupStream>, Status> {
-        self.cluster.read(|machine| machine.site_id()).ok_or_else(no_site)?;
-        self.authorize_backup().await?;
-        let slot =
-            BACKUP_SLOTS.try_acquire().map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many concurrent backups at this node"))?;
-        let encode = async {
-            let record = self.cluster.backup().await?;
-            std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(record)).await?)
-        };
-        let file = encode.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-        let chunks = (0..file.len()).step_by(CHUNK_BYTES).map(move |from| {
-            let _held_until_last_chunk = &slot;
-            v1::GetBackupResponse { data: file[from..file.len().min(from + CHUNK_BYTES)].to_vec(), total_bytes: file.len() as u64 }
-        });
-        Ok(Response::new(futures::stream::iter(chunks).map(Ok).boxed()))
-    }
-
-    async fn get_log_end(&self, _: Request<v1::GetLogEndRequest>) -> Result<Response<v1::GetLogEndResponse>, Status> {
-        Ok(Response::new(self.cluster.log_end().await.ok_or_else(no_site)?))
-    }
+/// Streams a backup of this node's state.
+///
+/// # Errors
+/// Fails if the node has no site, the caller is not authorized, or too many backups are in progress.
+pub async fn backup(services: &Services, _: v1::GetBackupRequest) -> Result<BackupStream, ApiError> {
+    services.cluster.read(|machine| machine.site_id()).ok_or_else(no_site)?;
+    services.authorize_backup().await?;
+    let slot = BACKUP_SLOTS.try_acquire().map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many concurrent backups at this node"))?;
+    let encode = async {
+        let record = services.cluster.backup().await?;
+        std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(record)).await?)
+    };
+    let file = encode.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let chunks = (0..file.len()).step_by(CHUNK_BYTES).map(move |from| {
+        let _held_until_last_chunk = &slot;
+        v1::GetBackupResponse { data: file[from..file.len().min(from + CHUNK_BYTES)].to_vec(), total_bytes: file.len() as u64 }
+    });
+    Ok(futures::stream::iter(chunks).map(Ok).boxed())
 }
 
-impl Handlers {
+/// # Errors
+/// Fails if the node has no site.
+pub async fn log_end(services: &Services, _: v1::GetLogEndRequest) -> Result<v1::GetLogEndResponse, ApiError> {
+    services.cluster.log_end().await.ok_or_else(no_site)
+}
+
+impl Services {
     /// Authorizes a backup. A backup contains password hashes, so once the site has users, it requires an admin even if authentication is
     /// off. Without a quorum, the backup cannot be recorded in the audit log.
     async fn authorize_backup(&self) -> Result<(), ApiError> {

@@ -6,22 +6,21 @@
 //!                  └──────another node owns the segment─► forwarded to that node, at most once
 //! ```
 
-use crate::Handlers;
-use labkeeper_api::commit::authorize_via_log_at;
-use labkeeper_api::error::ApiError;
-use labkeeper_api::tree;
+use crate::commit::authorize_via_log_at;
+use crate::error::ApiError;
+use crate::services::Services;
+use crate::tree;
 use labkeeper_field::segment::bus_registry::BusKey;
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
-use labkeeper_proto::v1::device_service_server::DeviceService;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 /// Limits probes to ten per second for all clients together. At 20 ms per probe, that uses a fifth of a serial line's capacity.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,32 +32,33 @@ const QUERY_BYTES_MAX: usize = 256;
 /// Held by the probe that this node sends next.
 static PROBE_LOCK: Mutex<()> = Mutex::const_new(());
 
-#[tonic::async_trait]
-impl DeviceService for Handlers {
-    async fn probe_device(&self, request: Request<v1::ProbeDeviceRequest>) -> Result<Response<v1::ProbeDeviceResponse>, Status> {
-        let request = request.into_inner();
-        let site = self.cluster.read(|machine| machine.site().clone());
-        let Some((name, device)) = find_device_at(&site, &request.address).await else { return Ok(Response::new(Default::default())) };
-        self.authorize_probe(&site, name, device, &request).await?;
-        let owner = self.cluster.read(|machine| {
-            let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
-            machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
-        });
-        let answers = match &owner {
-            _ if request.question.is_empty() => vec![],
-            Some((node, address)) if node != self.status.me.name.as_str() && !request.passed_on => {
-                let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
-                let mut owner = DeviceServiceClient::new(self.cluster.channel(address).await.map_err(unreachable)?);
-                return tree::await_forwarded(node, owner.probe_device(v1::ProbeDeviceRequest { passed_on: true, ..request })).await;
-            }
-            _ => self.send_probe(name, device, &request).await?,
-        };
-        let (owner, _) = owner.unwrap_or_default();
-        Ok(Response::new(v1::ProbeDeviceResponse { device: name.to_string(), driver: device.driver.as_str().into(), owner, answers }))
-    }
+/// Finds the device at the request's address, and sends it the query if there is one.
+///
+/// # Errors
+/// Fails if the caller is not authorized, the owner is unreachable, or the device or its driver refuses the query.
+pub async fn probe(services: &Services, request: v1::ProbeDeviceRequest) -> Result<v1::ProbeDeviceResponse, Status> {
+    let site = services.cluster.read(|machine| machine.site().clone());
+    let Some((name, device)) = find_device_at(&site, &request.address).await else { return Ok(Default::default()) };
+    services.authorize_probe(&site, name, device, &request).await?;
+    let owner = services.cluster.read(|machine| {
+        let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
+        machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
+    });
+    let answers = match &owner {
+        _ if request.question.is_empty() => vec![],
+        Some((node, address)) if node != services.status.me.name.as_str() && !request.passed_on => {
+            let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
+            let mut owner = DeviceServiceClient::new(services.cluster.channel(address).await.map_err(unreachable)?);
+            let forwarded = owner.probe_device(v1::ProbeDeviceRequest { passed_on: true, ..request });
+            return tree::await_forwarded(node, forwarded).await.map(Response::into_inner);
+        }
+        _ => services.send_probe(name, device, &request).await?,
+    };
+    let (owner, _) = owner.unwrap_or_default();
+    Ok(v1::ProbeDeviceResponse { device: name.to_string(), driver: device.driver.as_str().into(), owner, answers })
 }
 
-impl Handlers {
+impl Services {
     /// Authorizes a probe. A different unit id at the same address is a different device. Probing a unit that is not configured requires
     /// the permission on the whole site.
     async fn authorize_probe(

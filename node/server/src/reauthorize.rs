@@ -1,24 +1,24 @@
 //! A streaming response body that ends as soon as its reader loses authorization.
 
-use super::AuthorizedCall;
-use crate::error::ApiError;
 use axum::body::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body, Frame};
+use labkeeper_api::auth::AuthorizedCall;
+use labkeeper_api::error::ApiError;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 /// Produces the transport's final frame or error for an aborted response.
 type AbortFn<E> = fn(ApiError) -> Result<Frame<Bytes>, E>;
 
-pub struct ReauthorizingBody<B: Body> {
+pub(crate) struct ReauthorizingBody<B: Body> {
     /// `None` once the body was aborted.
     open: Option<(B, BoxFuture<'static, ApiError>)>,
     abort: AbortFn<B::Error>,
 }
 
 impl<B: Body> ReauthorizingBody<B> {
-    pub fn new(body: B, authorized: AuthorizedCall, abort: AbortFn<B::Error>) -> Self {
+    pub(crate) fn new(body: B, authorized: AuthorizedCall, abort: AbortFn<B::Error>) -> Self {
         Self { open: Some((body, Box::pin(async move { authorized.wait_until_denied().await }))), abort }
     }
 }

@@ -1,0 +1,149 @@
+//! One row of the table of calls, and the functions that build it.
+
+use crate::grpc::method::{FromGrpc, Method};
+use crate::handler::Handler;
+use crate::http::HttpState;
+use crate::http::route::{Route, json_handler};
+use axum::extract::FromRequest;
+use axum::handler::Handler as HttpHandler;
+use futures::Stream;
+use labkeeper_api::auth::{AccessRequirement, CallPolicy};
+use labkeeper_api::error::ApiError;
+use labkeeper_proto::Call;
+use prost::Message;
+use serde::Serialize;
+use std::marker::PhantomData;
+use std::sync::LazyLock;
+use tonic::Status;
+
+/// The rows, in the order of `Call`.
+static ROWS: LazyLock<Vec<Rpc>> = LazyLock::new(|| Call::ALL.iter().map(|call| crate::table::row(*call)).collect());
+
+/// Who may make a call.
+pub(crate) struct Needs {
+    pub(crate) requirement: AccessRequirement,
+    /// Whether the requirement also applies on a site without authentication.
+    pub(crate) is_always_enforced: bool,
+}
+
+/// The permission, the gRPC method and the HTTP routes of one call.
+pub(crate) struct Rpc {
+    needs: Needs,
+    is_large: bool,
+    /// `None` for a call between nodes, which has a generated server.
+    pub(crate) method: Option<Method>,
+    pub(crate) routes: Vec<Route>,
+}
+
+/// Returns the access rules of a call.
+pub(crate) fn policy(call: Call) -> CallPolicy {
+    let Rpc { needs, is_large, .. } = Rpc::of(call);
+    CallPolicy {
+        name: call.name(),
+        requirement: needs.requirement.clone(),
+        is_always_enforced: needs.is_always_enforced,
+        is_activity: call != Call::WhoAmI,
+        is_large: *is_large,
+    }
+}
+
+/// Starts the row of a call with one response.
+pub(crate) fn unary<H, R, Types, M>(needs: Needs, handler: H) -> Unary<H, R, Types>
+where
+    H: Handler<R, Types, Response: Message>,
+    R: FromGrpc<M>,
+    Types: 'static,
+    M: Message + Default + 'static,
+{
+    Unary { rpc: Rpc::new(needs, Method::unary(handler)), handler, types: PhantomData }
+}
+
+/// Returns the row of a call with a stream of responses.
+pub(crate) fn stream<H, R, Types, M, T, E>(needs: Needs, handler: H) -> Rpc
+where
+    H: Handler<R, Types, Response: Stream<Item = Result<T, E>>>,
+    R: FromGrpc<M>,
+    Types: 'static,
+    M: Message + Default + 'static,
+    T: Message + 'static,
+    E: Into<Status> + 'static,
+{
+    Rpc::new(needs, Method::stream(handler))
+}
+
+/// Returns the row of a call that only nodes may make. They are authenticated by their certificates.
+pub(crate) fn between_nodes() -> Rpc {
+    Rpc { needs: Needs { requirement: AccessRequirement::Node, is_always_enforced: true }, is_large: false, method: None, routes: vec![] }
+}
+
+impl Rpc {
+    pub(crate) fn of(call: Call) -> &'static Self {
+        &ROWS[call as usize]
+    }
+
+    /// Returns the row of a call whose gRPC method is written by hand.
+    pub(crate) fn new(needs: Needs, method: Method) -> Self {
+        Self { needs, is_large: false, method: Some(method), routes: vec![] }
+    }
+
+    /// Exempts the call from the usual limit on the size of an authenticated request. Its service must have a limit of its own.
+    pub(crate) fn large(self) -> Self {
+        Self { is_large: true, ..self }
+    }
+
+    /// Adds a `GET` route that has an axum handler of its own.
+    pub(crate) fn custom_get<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+        self.with(Route::get(path, handler))
+    }
+
+    /// Adds a `POST` route that has an axum handler of its own.
+    pub(crate) fn custom_post<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+        self.with(Route::post(path, handler))
+    }
+
+    /// Adds a WebSocket route. The socket must authorize itself, because its token arrives in its first message.
+    pub(crate) fn socket<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+        self.with(Route::socket(path, handler))
+    }
+
+    fn with(mut self, route: Route) -> Self {
+        self.routes.push(route);
+        self
+    }
+}
+
+/// A row that still lacks its HTTP route.
+pub(crate) struct Unary<H, R, Types> {
+    rpc: Rpc,
+    handler: H,
+    types: PhantomData<(R, Types)>,
+}
+
+impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'static> Unary<H, R, Types> {
+    /// Adds a `GET` route to the handler. `read` builds the request message from an axum extractor.
+    pub(crate) fn get<X, Via>(self, path: &'static str, read: fn(X) -> Result<R, ApiError>) -> Rpc
+    where
+        X: FromRequest<HttpState, Via> + Send + 'static,
+        Via: 'static,
+    {
+        self.rpc.with(Route::get(path, json_handler(self.handler, read)))
+    }
+
+    /// Like [`Self::get`], for `POST`.
+    pub(crate) fn post<X, Via>(self, path: &'static str, read: fn(X) -> Result<R, ApiError>) -> Rpc
+    where
+        X: FromRequest<HttpState, Via> + Send + 'static,
+        Via: 'static,
+    {
+        self.rpc.with(Route::post(path, json_handler(self.handler, read)))
+    }
+
+    /// See [`Rpc::custom_get`].
+    pub(crate) fn custom_get<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Rpc {
+        self.rpc.custom_get(path, handler)
+    }
+
+    pub(crate) fn grpc_only(self) -> Rpc {
+        self.rpc
+    }
+}
