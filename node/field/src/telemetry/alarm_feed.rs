@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 const QUEUE_MAX: usize = 32_768;
 
 /// A queued reading.
-pub type QueuedReading = (Arc<TagPath>, Sample);
+pub type QueuedReading = (TagPath, Sample);
 
 /// Both ends of the queue. It survives a restart of the detectors.
 pub struct AlarmFeed {
@@ -27,7 +27,7 @@ pub struct AlarmFeed {
 /// The sending end for one tag, used by its bus.
 #[derive(Debug)]
 pub struct TagInput {
-    tag: Arc<TagPath>,
+    tag: TagPath,
     is_wanted: Arc<AtomicBool>,
     sender: mpsc::Sender<QueuedReading>,
     dropped: Arc<AtomicU64>,
@@ -56,17 +56,16 @@ impl AlarmFeed {
     /// Returns the sending end for a tag, or `None` if the tag was not passed to `new`.
     #[must_use]
     pub fn input(&self, tag: &TagPath) -> Option<TagInput> {
-        let is_wanted = self.wanted.lock().get(tag)?.clone();
-        let sender = self.sender.clone();
-        let dropped = self.dropped.clone();
-        Some(TagInput { tag: Arc::new(tag.clone()), is_wanted, sender, dropped })
+        let wanted = self.wanted.lock();
+        let (tag, is_wanted) = wanted.get_key_value(tag)?;
+        Some(TagInput { tag: tag.clone(), is_wanted: is_wanted.clone(), sender: self.sender.clone(), dropped: self.dropped.clone() })
     }
 
     /// Returns an enabled sending end for a tag of another segment.
     #[must_use]
     pub fn remote_input(&self, tag: &TagPath) -> TagInput {
         let is_wanted = Arc::new(AtomicBool::new(true));
-        TagInput { tag: Arc::new(tag.clone()), is_wanted, sender: self.sender.clone(), dropped: self.dropped.clone() }
+        TagInput { tag: tag.clone(), is_wanted, sender: self.sender.clone(), dropped: self.dropped.clone() }
     }
 
     /// Enables the feed for these tags, and disables it for all others.
@@ -88,9 +87,15 @@ impl AlarmFeed {
 }
 
 impl TagInput {
+    /// Returns the tag's path. Its clones share one text.
+    #[must_use]
+    pub const fn tag(&self) -> &TagPath {
+        &self.tag
+    }
+
     /// Queues a reading if its tag is enabled. Never waits.
     pub fn offer(&self, sample: &Sample) {
-        if self.is_wanted.load(Ordering::Relaxed) && self.sender.try_send((Arc::clone(&self.tag), sample.clone())).is_err() {
+        if self.is_wanted.load(Ordering::Relaxed) && self.sender.try_send((self.tag.clone(), sample.clone())).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -115,6 +120,6 @@ mod tests {
         assert_eq!((feed.take_dropped(), feed.take_dropped()), (3, 0));
         let mut readings = feed.readings().await;
         assert_eq!(readings.len(), QUEUE_MAX);
-        assert_eq!(readings.recv().await, Some((Arc::new(tag("s/d/a")), sample)));
+        assert_eq!(readings.recv().await, Some((tag("s/d/a"), sample)));
     }
 }

@@ -9,10 +9,11 @@ use std::time::Duration;
 /// The longest interval between two reports of an unchanged value. It is half of the 2 s after which a value is shown as stale.
 pub const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// The deadband filter of one tag. Holds the last sample that passed.
+/// The deadband filter of one tag.
 #[derive(Debug, Default)]
 pub struct Deadband {
-    last: Option<Sample>,
+    /// The last sample that passed, if it can hold back the next one. It is boxed because most tags have no deadband.
+    last: Option<Box<Sample>>,
 }
 
 impl Deadband {
@@ -20,7 +21,8 @@ impl Deadband {
     pub fn passes(&mut self, sample: &Sample, deadband: f64) -> bool {
         let passes = self.last.as_ref().is_none_or(|last| should_report(last, sample, deadband));
         if passes {
-            self.last = Some(sample.clone());
+            let passes_next = deadband <= 0.0 && sample.value.is_some();
+            self.last = (!passes_next).then(|| Box::new(sample.clone()));
         }
         passes
     }

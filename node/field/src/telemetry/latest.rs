@@ -1,8 +1,7 @@
 //! The latest sample of every tag in the site, from whichever node measured it.
 //!
 //! Tags get ids in the order in which they are first seen. Ids are never reused, so the table's size is bounded by the number of tags that
-//! the site has had since the node started. A tag takes 100 bytes, and twice that while its latest sample is not good. 100,000 tags take 10
-//! to 20 MB.
+//! the site has had since the node started. A tag takes about 200 bytes with its path, and more while its latest sample is not good.
 //!
 //! The table does not depend on segment ownership. It stores which node measured each sample, and `readings` derives the quality from that.
 
@@ -81,12 +80,18 @@ struct Row {
     stale: Option<Box<MeasuredSample>>,
     /// Whether an interlock, an alarm or a computed tag of another segment reads this tag.
     is_remote_input: bool,
-    /// The monitors on this node of the other segments' interlocks that read this tag.
-    monitors: Vec<MonitorInput>,
-    /// The alarm feeds on this node of the other segments that read this tag.
-    alarm_feeds: Vec<Weak<TagInput>>,
+    /// It is boxed because most tags have none.
+    readers: Option<Box<Readers>>,
     /// The number of samples published for this tag.
     count: u64,
+}
+
+/// The readers of a tag that belong to other segments on this node.
+#[derive(Debug, Default)]
+struct Readers {
+    /// The monitors of interlocks.
+    monitors: Vec<MonitorInput>,
+    alarm_feeds: Vec<Weak<TagInput>>,
 }
 
 /// Delivers a sample to a monitor. Its age is taken from the wall clock, because another node may have measured it.
@@ -101,8 +106,10 @@ impl Tags {
         let Some(row) = self.rows.get_mut(id as usize) else { return };
         row.count += 1;
         let (origin, is_good) = (measured.origin, measured.sample.quality == Quality::Good);
-        row.monitors.iter().for_each(|monitor| deliver(monitor, &measured.sample));
-        row.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&measured.sample));
+        if let Some(readers) = &row.readers {
+            readers.monitors.iter().for_each(|monitor| deliver(monitor, &measured.sample));
+            readers.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&measured.sample));
+        }
         if measured.sample.quality == Quality::Uncertain(UncertainReason::Stale) {
             row.stale = Some(Box::new(measured.clone()));
         }
@@ -123,7 +130,9 @@ impl Tags {
 impl Row {
     fn invalidate_last_good(&mut self) {
         self.good = None;
-        self.monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+        if let Some(readers) = &self.readers {
+            readers.monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+        }
     }
 }
 
@@ -203,8 +212,7 @@ impl LatestSamples {
             good: None,
             stale: None,
             is_remote_input: false,
-            monitors: vec![],
-            alarm_feeds: vec![],
+            readers: None,
             count: 0,
         });
         id
@@ -271,8 +279,9 @@ impl LatestSamples {
         let id = self.id(path);
         let mut tags = self.tags.write();
         let Some(row) = tags.rows.get_mut(id as usize) else { return };
-        row.alarm_feeds.retain(|feed| feed.strong_count() > 0);
-        row.alarm_feeds.push(Arc::downgrade(feed));
+        let feeds = &mut row.readers.get_or_insert_default().alarm_feeds;
+        feeds.retain(|feed| feed.strong_count() > 0);
+        feeds.push(Arc::downgrade(feed));
     }
 
     /// Sets the tags that are read by a condition or a computed tag of another segment. No deadband applies to them, and the relay sends
@@ -296,8 +305,9 @@ impl LatestSamples {
         let mut tags = self.tags.write();
         let Some(row) = tags.rows.get_mut(id as usize) else { return };
         row.good.as_deref().into_iter().chain(&row.measured).for_each(|measured| deliver(&monitor, &measured.sample));
-        row.monitors.retain(MonitorInput::is_open);
-        row.monitors.push(monitor);
+        let monitors = &mut row.readers.get_or_insert_default().monitors;
+        monitors.retain(MonitorInput::is_open);
+        monitors.push(monitor);
     }
 
     /// Reads the changes from `next_change` on, and the latest samples of the tags that `take_ids` returns. The samples of each tag are in

@@ -57,9 +57,10 @@ impl BusSink {
         let tags = bus.devices.iter().map(|(name, device)| {
             let tags = device.tags.iter().map(|(tag, spec)| {
                 let path = TagPath::new(&device.segment, name, tag);
-                let id = latest.id(&path);
-                let raw_readings = raw_readings.tag(&path);
                 let alarms = alarm_feed.input(&path);
+                // The table keeps the path that it is given, so it gets one that is already in memory.
+                let id = latest.id(alarms.as_ref().map_or(&path, TagInput::tag));
+                let raw_readings = raw_readings.tag(&path);
                 let recorded = recording.input(&path).cloned();
                 let (deadband, quality_message) = Default::default();
                 // The array from a replaced bus belongs to the latest sample, so it stays until the next reading.

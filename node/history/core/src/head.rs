@@ -91,13 +91,22 @@ pub struct Chunk {
 #[derive(Debug)]
 pub struct TagTable {
     pub header: ChunkHeader,
-    index: BTreeMap<String, usize>,
+    /// The positions of the header's tags, sorted by name. If a name occurs twice, its last position counts.
+    index: Vec<usize>,
 }
 
 impl TagTable {
     fn new(header: ChunkHeader) -> Self {
-        let index = header.tags.iter().enumerate().map(|(position, tag)| (tag.tag.clone(), position)).collect();
+        let mut index: Vec<usize> = (0..header.tags.len()).rev().collect();
+        index.sort_by_key(|position| &header.tags[*position].tag);
+        index.dedup_by_key(|position| &header.tags[*position].tag);
         Self { header, index }
+    }
+
+    fn find(&self, tag: &str) -> Option<&TagHeader> {
+        let tags = &self.header.tags;
+        let found = self.index.binary_search_by_key(&tag, |position| &tags[*position].tag).ok()?;
+        Some(&tags[self.index[found]])
     }
 }
 
@@ -105,7 +114,7 @@ impl Chunk {
     /// Returns the header entry of a tag, or `None` if the tag was not recorded in this chunk.
     #[must_use]
     pub fn tag_header(&self, tag: &str) -> Option<&TagHeader> {
-        self.table.header.tags.get(*self.table.index.get(tag)?)
+        self.table.find(tag)
     }
 
     /// Returns the header entry and the unpacked samples of a tag, or `None` if the tag was not recorded in this chunk.
@@ -137,7 +146,7 @@ impl Chunk {
 
     /// Returns all tags with their unpacked samples, sorted by name.
     pub fn tags(&self) -> impl Iterator<Item = (&TagHeader, Rows)> {
-        self.table.index.keys().filter_map(|tag| self.tag(tag))
+        self.table.index.iter().filter_map(|position| self.tag(&self.table.header.tags[*position].tag))
     }
 }
 

@@ -375,10 +375,12 @@ impl StreamBuffer {
     pub(crate) fn drain(&self, hold_after: Option<Moment>) -> PendingSamples {
         let mut pending = self.pending.lock();
         let has_ended = pending.has_ended;
-        let mut taken = std::mem::replace(&mut *pending, PendingSamples { has_ended, ..PendingSamples::default() });
+        // The next round usually has as many samples. A buffer that grows in steps leaves freed memory in the arena of each bus's thread.
+        let samples = Vec::with_capacity(pending.samples.len());
+        let mut taken = std::mem::replace(&mut *pending, PendingSamples { samples, has_ended, ..PendingSamples::default() });
         taken.held_after = hold_after.filter(|_| !has_ended && taken.dropped == 0);
         if let Some(after) = taken.held_after {
-            pending.samples = taken.samples.extract_if(.., |(_, at, _)| *at > after).collect();
+            pending.samples.extend(taken.samples.extract_if(.., |(_, at, _)| *at > after));
         }
         self.total_buffered.fetch_sub(taken.samples.len(), Ordering::Relaxed);
         taken

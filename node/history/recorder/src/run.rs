@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -64,13 +65,16 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
             sleep(OPEN_RETRY_INTERVAL).await;
         }
     };
-    let Some((mut writer, files)) = stop.run_until_cancelled(open).await else { return Ok(()) };
+    let Some((writer, files)) = stop.run_until_cancelled(open).await else { return Ok(()) };
     let _compactor_task = AbortOnDropHandle::new(tokio::spawn(run_compactor(recorder.clone(), files, config)));
     let _stall_task = AbortOnDropHandle::new(tokio::spawn(run_stall_detector(recorder.clone())));
+    let mut unwritten_age = writer.unwritten_age();
+    let (rounds, requests) = mpsc::channel(1);
+    let writer_thread = spawn_blocking(move || write_rounds(writer, requests));
     let mut was_full = false;
     loop {
         let started = Instant::now();
-        let interval = WRITE_INTERVAL.saturating_sub(writer.unwritten_age()).max(ROUND_PAUSE);
+        let interval = WRITE_INTERVAL.saturating_sub(unwritten_age).max(ROUND_PAUSE);
         let is_stopping = tokio::select! {
             biased;
             () = stop.cancelled() => true,
@@ -86,18 +90,36 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
         was_full = !has_space;
         // Detect a stall before writing any sample that was taken after it.
         recorder.stall_detector.tick(clock::boot());
-        writer = spawn_blocking(move || {
-            HISTORY_DISK.call(|| writer.round(clock::boot(), clock::now(), has_space));
-            writer
-        })
-        .await?;
-        if is_stopping {
-            return Ok(());
+        let (done, result) = oneshot::channel();
+        // If the writer has panicked, no result arrives.
+        let _ = rounds.send(Round { has_space, done }).await;
+        match result.await {
+            Ok(age) if !is_stopping => unwritten_age = age,
+            _ => break,
         }
         if timeout(ROUND_PAUSE, recorder.urgent_import.notified()).await.is_ok() {
             // Restore the notification, so that the next round starts at once.
             recorder.urgent_import.notify_one();
         }
+    }
+    drop(rounds);
+    writer_thread.await
+}
+
+/// A request for one round of the writer.
+struct Round {
+    has_space: bool,
+    /// Receives the age of the samples that the round has left.
+    done: oneshot::Sender<Duration>,
+}
+
+/// Runs all rounds on one thread. A round needs several buffers for its samples, and the allocator keeps their memory for each thread that
+/// has run one.
+fn write_rounds(mut writer: JournalWriter, mut requests: mpsc::Receiver<Round>) {
+    while let Some(Round { has_space, done }) = requests.blocking_recv() {
+        HISTORY_DISK.call(|| writer.round(clock::boot(), clock::now(), has_space));
+        // The recorder's task may have been aborted.
+        let _ = done.send(writer.unwritten_age());
     }
 }
 

@@ -387,7 +387,14 @@ impl LocalStream {
         losses
     }
 
-    fn write(&mut self, buffer: &StreamBuffer, samples: Vec<TagSample>, losses: Vec<Loss>, until_ms: i64, write_batch: &mut WriteBatch) {
+    fn write(
+        &mut self,
+        buffer: &StreamBuffer,
+        mut samples: Vec<TagSample>,
+        losses: Vec<Loss>,
+        until_ms: i64,
+        write_batch: &mut WriteBatch,
+    ) {
         if losses.iter().any(|loss| loss.tag.is_none()) {
             buffer.mark_lost();
         }
@@ -420,7 +427,7 @@ impl LocalStream {
             self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
         }
         self.chunk_samples += samples.len();
-        let samples = setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples).collect();
+        samples.splice(..0, setpoints.take_samples(chunk_start_ms, until_ms));
         for (part, complete_ms) in split_by_time(samples, SAMPLES_MAX) {
             self.add_record(stream, RecordBody::Samples(part), complete_ms.max(self.recorded_until_ms).min(until_ms), write_batch);
         }
