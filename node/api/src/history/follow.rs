@@ -17,6 +17,7 @@ use labkeeper_history::series::Series;
 use labkeeper_history::{StreamId, wire};
 use labkeeper_model::{Epoch, ErrorCode};
 use labkeeper_proto::v1;
+use labkeeper_raft::Cluster;
 use labkeeper_recorder::{FollowBatch, Recorder, SeriesInfo, TimedValue};
 use std::collections::BTreeMap;
 use std::io;
@@ -42,6 +43,7 @@ pub(crate) type FollowPositions = BTreeMap<StreamId, (u64, i64)>;
 
 /// A client that follows the history.
 struct HistoryFollower {
+    cluster: Cluster,
     recorder: Arc<Recorder>,
     threads: Arc<Semaphore>,
     filter: SeriesFilter,
@@ -83,7 +85,14 @@ impl History {
         };
         let segments: Segments = request.segments.iter().cloned().collect();
         let (out, receiver) = mpsc::channel(1);
-        let follower = Arc::new(HistoryFollower { recorder: self.recorder.clone(), threads: self.threads.clone(), filter, segments, out });
+        let follower = Arc::new(HistoryFollower {
+            cluster: self.tags.cluster.clone(),
+            recorder: self.recorder.clone(),
+            threads: self.threads.clone(),
+            filter,
+            segments,
+            out,
+        });
         positions.retain(|stream, _| follower.follows(base_segment(&stream.segment)));
         tokio::spawn(async move {
             if let Err(error) = follower.run(positions).await
@@ -162,9 +171,9 @@ impl HistoryFollower {
         let mut buffered = vec![];
         let mut count = 0;
         let is_wanted = |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
-        self.recorder.read_batch(batch, is_wanted, |series_info, samples| {
-            let sent_until_ms = position_ms.and_then(|position_ms| batch.sent_until_ms(series_info.tag, position_ms)).unwrap_or(i64::MIN);
-            let run = samples_after(&series_info, samples, sent_until_ms);
+        let site = self.cluster.read(|machine| machine.site().clone());
+        self.recorder.read_unsent(batch, position_ms, &site, is_wanted, |series_info, samples| {
+            let run = sample_run(&series_info, samples);
             count += run.rows.len();
             buffered.push((series_info.tag.to_owned(), run));
             if count >= BUFFERED_MAX {
@@ -184,8 +193,8 @@ impl HistoryFollower {
     }
 }
 
-fn samples_after(series_info: &SeriesInfo<'_>, samples: Vec<TimedValue>, after_ms: i64) -> SampleRun {
+fn sample_run(series_info: &SeriesInfo<'_>, samples: Vec<TimedValue>) -> SampleRun {
     let mut rows = Rows::default();
-    samples.into_iter().filter(|(time_ms, _)| *time_ms > after_ms).for_each(|(time_ms, value)| rows.push(time_ms, value));
+    samples.into_iter().for_each(|(time_ms, value)| rows.push(time_ms, value));
     SampleRun { unit: series_info.unit.to_owned(), kind: series_info.kind.to_owned(), rows }
 }

@@ -8,6 +8,7 @@
 //!
 //! Without the reading before the step, a line through the recorded samples would rise across the whole unchanged period.
 
+use crate::stored_value::StoredValue;
 use labkeeper_model::site::Recording;
 use labkeeper_model::{BadReason, Moment, Quality, UncertainReason, Value};
 use std::time::Duration;
@@ -31,6 +32,21 @@ pub struct Reading {
 #[must_use]
 pub fn max_sample_interval(config: &Recording, poll: Duration) -> Duration {
     config.every.max(2 * poll)
+}
+
+/// Returns whether the filter still held a row back at `at_ms`, which is before the tag's next row. `previous` is the row before it.
+///
+/// A row that is neither a change nor due is recorded only with the step that follows it, or when a sample is overdue. A row that repeats
+/// a value after a loss or a new configuration looks the same, although it is recorded at once.
+#[must_use]
+pub fn is_held_back(config: &Recording, poll: Duration, previous: &(i64, StoredValue), row: &(i64, StoredValue), at_ms: i64) -> bool {
+    let ((previous_ms, old), (row_ms, new)) = (previous, row);
+    let is_within_deadband =
+        (old.number.is_nan() && new.number.is_nan()) || Value::F64(old.number).within(&Value::F64(new.number), config.deadband);
+    let is_unchanged = old.quality_byte == new.quality_byte && old.text == new.text && is_within_deadband;
+    // Stored times are rounded, so a time that equals a limit may have been below it.
+    let elapsed = |time_ms: i64| Duration::from_millis(time_ms.abs_diff(*previous_ms));
+    is_unchanged && elapsed(*row_ms) <= config.every && elapsed(at_ms) <= max_sample_interval(config, poll)
 }
 
 /// The recording filter of one tag.

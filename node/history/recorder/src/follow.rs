@@ -10,6 +10,7 @@
 //! correction.
 
 mod next_batch;
+mod resume;
 
 use crate::query::SourceSet;
 use crate::recorder::Recorder;
