@@ -3,12 +3,13 @@
 import contextlib
 import json
 import socketserver
+import subprocess
 import threading
 from pathlib import Path
 
 import peers
 import pytest
-from harness import until
+from harness import PROGRAM, until
 from support import HEAD, reading, running_site
 
 pytestmark = pytest.mark.quick
@@ -37,6 +38,27 @@ def test_value_is_stale_while_its_poller_hangs(tmp_path: Path) -> None:
         reading(site.lab, "hall/dev/own")
         hang.unlink()
         reading(site.lab, gauge)
+
+
+def test_value_is_stale_if_its_poller_hung_before_the_connection(tmp_path: Path) -> None:
+    peer, hang = peers.Frappy(tmp_path / "peer"), tmp_path / "hang"
+    with (tmp_path / "peer/cfg.py").open("a") as config:
+        config.write(f"Mod('gauge', 'frappy_modules.Gauge', 'A gauge', pollinterval=0.1, path='{hang}')\n")
+        config.write("Mod('steady', 'frappy_modules.Gauge', 'A steady gauge', pollinterval=0.1, path='/nonexistent', step=0)\n")
+    text = site_toml(peer.port, {"gauge": "gauge:value", "steady": "steady:value"}) + 'timeout = "10s"\n'
+    with peer:
+        hang.touch()
+        with running_site(tmp_path, text) as site:
+            assert "stopped updating" in reading(site.lab, "hall/dev/gauge", "uncertain:stale").why
+            assert site.lab.get("hall/dev/steady").quality == "good"
+            assert (
+                "stale after 10.5s"
+                in subprocess.run(
+                    [PROGRAM, "device", "probe", *peer.probe_arguments()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+                ).stdout
+            )
+            hang.unlink()
+            reading(site.lab, "hall/dev/gauge")
 
 
 def test_unanswered_safe_value_gives_way_to_the_next(tmp_path: Path) -> None:

@@ -3,11 +3,13 @@
 use super::connection::Connection;
 use super::datainfo::DataInfo;
 use super::parameters::{Parameters, is_at_rest};
+use super::polling::silence_max;
 use crate::driver::DriverError;
 use crate::variable::{self, BrowseRequest, Catalog, Variable};
 use labkeeper_model::site::{Access, ActionSpec, ArraySpec, Done, ElementType, TagSpec, ValueType, VariableSource, Verify};
 use labkeeper_model::{Name, Value};
 use serde_json::Value as Json;
+use std::time::Duration;
 
 /// Lists the modules of the request, or else all modules.
 pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
@@ -23,10 +25,13 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             let accessible = Accessible { parameters: &parameters, module, description, name, json: accessible };
             accessible.describe(DataInfo(&accessible.json["datainfo"]), String::new(), &mut catalog);
         }
-    }
-    if members(modules).any(|(module, _)| parameters.has(module, "pollinterval")) {
-        let warning = "a hang of the node's own polling is detected only after regular updates; give max_age to the values that alarms or interlocks read";
-        catalog.warnings.push(("*:value".to_owned(), warning.to_owned()));
+        if let Some(limit) = silence_max(&parameters, module, Duration::ZERO)
+            && parameters.has_reported(module, "value")
+            && parameters.first_age(module, "value").is_none_or(|age| age > limit)
+        {
+            let warning = format!("it has no recent time, and is stale after {limit:?} without an update; set max_age if it may rest");
+            catalog.warnings.push((format!("{module}:value"), warning));
+        }
     }
     Ok(catalog)
 }

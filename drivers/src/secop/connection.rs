@@ -26,7 +26,7 @@ pub(super) struct Connection {
     pub parameters: Parameters,
     /// The parameters that the node has reported since the caller last took them.
     pub reported: BTreeSet<String>,
-    /// The modules whose `value` was updated after the handshake, since the caller last took them.
+    /// The parameters that were updated after the handshake, since the caller last took them.
     pub updated: BTreeSet<String>,
     /// When the last ping was sent or answered, and whether its answer is still missing.
     ping: (Instant, bool),
@@ -69,6 +69,8 @@ impl Connection {
         if equipment_id.is_some_and(|expected| expected != found) {
             return Err(DriverError::permanent(format!("the node has the equipment_id {found:.80}; check address and equipment_id")));
         }
+        let pong = self.exchange("ping 1", "pong").await?;
+        self.parameters.store_clock(&pong.data);
         self.exchange("activate", "active").await.map(drop)
     }
 
@@ -94,7 +96,7 @@ impl Connection {
                 let message = Message::parse(&line).ok_or_else(|| DriverError::protocol("the device does not send text; check address"))?;
                 if self.parameters.store(&message) {
                     self.reported.insert(message.specifier.clone());
-                    self.updated.extend(message.specifier.strip_suffix(":value").map(str::to_owned));
+                    self.updated.insert(message.specifier.clone());
                 } else if message.action == "pong" {
                     self.ping = (Instant::now(), false);
                 }

@@ -66,8 +66,7 @@ impl SecopDriver {
                     && tag.max_age.or(device.max_age).is_none()
                     && let Some((module, _)) = tags.all[position].1.name().split_once(':')
                 {
-                    let state = polling.entry(module.to_owned()).or_insert_with(|| Polling::new(Instant::now()));
-                    state.has_stopped |= sink.was_stale(device_name, name, polling::STOPPED);
+                    polling.entry(module.to_owned()).or_default().has_stopped |= sink.was_stale(device_name, name, polling::STOPPED);
                     watched.insert(position, module.to_owned());
                 }
             }
@@ -79,8 +78,9 @@ impl SecopDriver {
     fn reading(&self, parameters: &Parameters, position: usize) -> Option<Reading> {
         let (tag, source) = &self.tags.all[position];
         let reading = parameters.reading(tag)?;
-        let has_stopped = self.watched.get(&position).and_then(|module| self.polling.get(module)).is_some_and(|state| state.has_stopped);
-        Some(if has_stopped && parameters.is_measured(source.name()) { polling::stale(reading) } else { reading })
+        let state = self.watched.get(&position).and_then(|module| self.polling.get(module));
+        let is_stale = state.zip(source.name().split_once(':')).is_some_and(|(state, (_, name))| state.is_stale(name));
+        Some(if is_stale && parameters.is_measured(source.name()) { polling::stale(reading, polling::STOPPED) } else { reading })
     }
 
     /// Waits for a report or the answer to a ping. Returns the positions of the tags whose readings may have changed. Cancel safe.
@@ -91,13 +91,21 @@ impl SecopDriver {
         let mut positions: BTreeSet<usize> =
             reported.iter().filter_map(|parameter| self.readers.get(parameter)).flatten().copied().collect();
         let (parameters, now) = (&connection.parameters, Instant::now());
-        for (module, state) in &mut self.polling {
-            let has_resumed = updated.contains(module) && state.record_update(parameters, module, now);
-            // The answer to a ping shows that no older update is still on its way.
-            if has_resumed || (is_answered && state.check(parameters, module, now)) {
-                let of_module = self.watched.iter().filter(|(_, name)| *name == module).map(|(position, _)| *position);
-                positions.extend(of_module.filter(|position| parameters.is_measured(self.tags.all[*position].1.name())));
+        let mut changed = BTreeSet::new();
+        for (module, name) in updated.iter().filter_map(|specifier| specifier.split_once(':')) {
+            if self.polling.get_mut(module).is_some_and(|state| state.record_update(parameters, (module, name), now)) {
+                changed.insert(module);
             }
+        }
+        // The answer to a ping shows that no older update is still on its way.
+        for (module, state) in self.polling.iter_mut().filter(|_| is_answered) {
+            if state.check(parameters, module, now) {
+                changed.insert(module);
+            }
+        }
+        for module in changed {
+            let of_module = self.watched.iter().filter(|(_, name)| *name == module).map(|(position, _)| *position);
+            positions.extend(of_module.filter(|position| parameters.is_measured(self.tags.all[*position].1.name())));
         }
         Ok(positions)
     }
@@ -117,9 +125,11 @@ impl SecopDriver {
         let wait = self.tags.timeouts[device].max(connection.parameters.reply_timeout());
         let on_update = |parameters: &Parameters, updated: &str| {
             for &position in self.readers.get(updated).into_iter().flatten() {
-                let (spec, _) = &self.tags.all[position];
+                let (spec, source) = &self.tags.all[position];
+                // The updated parameter is fresh, although its polling records that only after the reply.
+                let reading = || if source.name() == updated { parameters.reading(spec) } else { self.reading(parameters, position) };
                 if spec.array.is_none()
-                    && let Some(reading) = self.reading(parameters, position)
+                    && let Some(reading) = reading()
                 {
                     report(self.tags.change(position, reading));
                 }
@@ -168,7 +178,13 @@ impl Driver for SecopDriver {
         let mut connection = Connection::open(&self.link, self.equipment_id.as_deref(), self.tags.timeout_max()).await?;
         // Constants and unknown parameters get their reading although the node reports nothing.
         connection.reported.extend(self.readers.keys().cloned());
-        self.polling.values_mut().for_each(|state| state.silent_since = Instant::now());
+        // A module without tags is followed too, because an edit can add some on this connection.
+        let (parameters, mut earlier) = (&connection.parameters, std::mem::take(&mut self.polling));
+        for module in parameters.modules() {
+            let mut state = earlier.remove(module).unwrap_or_default();
+            state.record_connection(parameters, module, Instant::now());
+            self.polling.insert(module.to_owned(), state);
+        }
         self.connection = Some(connection);
         Ok(())
     }

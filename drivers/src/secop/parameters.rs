@@ -43,6 +43,13 @@ pub(super) struct Parameters {
     pub description: Json,
     /// By `module:parameter`: the value with its time, or the node's error. Only described parameters are kept.
     reports: HashMap<String, Result<(Json, Option<Timestamp>), String>>,
+    /// The node's own time during the handshake.
+    clock: Option<Timestamp>,
+}
+
+/// Returns the time in the qualifiers of a report.
+fn time_of(qualifiers: &Json) -> Option<Timestamp> {
+    qualifiers["t"].as_f64().map(|seconds| Timestamp((seconds * 1e9) as i64))
 }
 
 /// Returns the class and the text of an error report.
@@ -53,7 +60,32 @@ pub(super) fn error_report(data: &str) -> (String, String) {
 
 impl Parameters {
     pub(super) fn new(description: Json) -> Self {
-        Self { description, reports: HashMap::new() }
+        Self { description, ..Self::default() }
+    }
+
+    /// Stores the time in the answer to the handshake's ping.
+    pub(super) fn store_clock(&mut self, data: &str) {
+        self.clock = parse_json(data).and_then(|report| time_of(&report[1]));
+    }
+
+    /// Returns how old the first report of a parameter is. Both times are the node's, so its clock may be wrong.
+    pub(super) fn first_age(&self, module: &str, name: &str) -> Option<Duration> {
+        let (_, time) = self.reports.get(&format!("{module}:{name}"))?.as_ref().ok()?;
+        Some(self.clock?.saturating_since((*time)?))
+    }
+
+    /// Returns whether the last report of a parameter was a value, and not an error.
+    pub(super) fn has_reported(&self, module: &str, name: &str) -> bool {
+        self.reports.get(&format!("{module}:{name}")).is_some_and(Result::is_ok)
+    }
+
+    pub(super) fn modules(&self) -> impl Iterator<Item = &str> {
+        self.description["modules"].as_object().into_iter().flatten().map(|(module, _)| module.as_str())
+    }
+
+    /// Returns the names of a module's parameters and commands.
+    pub(super) fn names(&self, module: &str) -> impl Iterator<Item = &str> {
+        self.description["modules"][module]["accessibles"].as_object().into_iter().flatten().map(|(name, _)| name.as_str())
     }
 
     /// Returns the time within which the node promises to reply.
@@ -87,8 +119,7 @@ impl Parameters {
             _ if self.accessible(&message.specifier).is_none() => return false,
             "update" | "changed" => match parse_json(&message.data) {
                 Some(Json::Array(mut parts)) if !parts.is_empty() => {
-                    let time =
-                        parts.get(1).and_then(|qualifiers| qualifiers["t"].as_f64()).map(|seconds| Timestamp((seconds * 1e9) as i64));
+                    let time = parts.get(1).and_then(time_of);
                     Ok((parts.swap_remove(0), time))
                 }
                 _ => Err("a malformed update".to_owned()),

@@ -1,71 +1,87 @@
 //! Detects that a node has stopped polling a module, although it still answers pings. The caller passes in the time.
 //!
-//! SECoP lets a node omit unchanged values, so silence counts only for a `value` whose updates have been regular. A `read` would be a
-//! direct test, but frappy handles one request at a time, so a `read` of a hung module would block the safe values of all modules.
+//! SECoP lets a node omit unchanged values, so a value that rests looks like one whose polling hangs. Both count as stale. A `read` would
+//! tell them apart, but frappy handles one request at a time, so a `read` of a hung module would block the safe values of all modules.
 
 use super::parameters::Parameters;
 use crate::driver::Reading;
 use crate::variable;
-use labkeeper_model::{Quality, UncertainReason, Value};
+use labkeeper_model::{Quality, UncertainReason};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The cause that users see. A new owner recognizes the state by this text.
 pub(super) const STOPPED: &str = "the node has stopped updating this module; check its polling, or set max_age if the value may rest";
-/// Updates are regular after this many in a row, over as many poll intervals. A burst of events is shorter.
-const REGULAR_UPDATES_MIN: u32 = 10;
 /// How many pauses may pass without an update. A value that changes at random almost never rests for five times its longest pause.
 const MISSED_MAX: u32 = 5;
 /// The part of the longest pause that each update keeps, so that a single delay is forgotten after a few hundred polls.
 const PAUSE_DECAY: f64 = 0.99;
 
-/// The updates of one module's `value`.
+/// The updates of one module.
+#[derive(Default)]
 pub(super) struct Polling {
     pub has_stopped: bool,
-    /// The time of the last update, or of a later connection.
-    pub silent_since: Instant,
-    is_regular: bool,
+    /// When the node last obtained the module's `value`. `None` if it has never had one.
+    value_at: Option<Instant>,
     longest_pause: Duration,
-    /// The start and the length of the current series of punctual updates.
-    series: (Instant, u32),
-    target: Option<Value>,
+    /// When the node last obtained each other parameter, unless that is too long ago.
+    recent: BTreeMap<String, Instant>,
+}
+
+/// Returns how long a module may be silent, if it states a poll interval. A slow request may delay the polls.
+pub(super) fn silence_max(parameters: &Parameters, module: &str, longest_pause: Duration) -> Option<Duration> {
+    Some(MISSED_MAX * parameters.poll_interval(module)?.max(longest_pause) + parameters.reply_timeout())
 }
 
 impl Polling {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self { has_stopped: false, silent_since: now, is_regular: false, longest_pause: Duration::ZERO, series: (now, 0), target: None }
+    /// Takes the first reports of a connection. Their times show a hang that began earlier.
+    pub(super) fn record_connection(&mut self, parameters: &Parameters, module: &str, now: Instant) {
+        let obtained_at = |name: &str| now.checked_sub(parameters.first_age(module, name)?);
+        // Without a time, the report may repeat an old value.
+        let first_seen_at = parameters.has_reported(module, "value").then_some(now);
+        self.has_stopped &= obtained_at("value").is_none() && parameters.poll_interval(module).is_some();
+        self.value_at = obtained_at("value").or(self.value_at).or(first_seen_at);
+        let others = parameters.names(module).filter(|name| *name != "value");
+        self.recent.extend(others.filter_map(|name| Some((name.to_owned(), obtained_at(name)?))));
+        self.check(parameters, module, now);
     }
 
-    /// Records an update. Returns whether the polling had stopped.
-    pub(super) fn record_update(&mut self, parameters: &Parameters, module: &str, now: Instant) -> bool {
+    /// Records the update of a parameter. Returns whether the module's polling has resumed with it.
+    pub(super) fn record_update(&mut self, parameters: &Parameters, (module, name): (&str, &str), now: Instant) -> bool {
+        if name != "value" {
+            self.recent.insert(name.to_owned(), now);
+            return false;
+        }
         let had_stopped = std::mem::take(&mut self.has_stopped);
-        let pause = now.duration_since(std::mem::replace(&mut self.silent_since, now));
-        let Some(interval) = parameters.poll_interval(module) else { return had_stopped };
-        let target = parameters.scalar(module, "target");
-        // A move causes updates even if nothing polls the value.
-        let is_moving = target != self.target || parameters.is_settling(&format!("{module}:value"));
-        let is_punctual = pause <= 2 * interval + parameters.reply_timeout() / 2;
-        let (start, count) = if is_punctual && !is_moving { (self.series.0, self.series.1.saturating_add(1)) } else { (now, 0) };
-        let is_long = count >= REGULAR_UPDATES_MIN && now.duration_since(start) >= REGULAR_UPDATES_MIN * interval;
-        (self.series, self.target, self.is_regular) = ((start, count), target, !had_stopped && (self.is_regular || is_long));
-        // The length of a hang must not become the limit for the next one.
-        self.longest_pause = if had_stopped { 2 * self.longest_pause } else { pause.max(self.longest_pause.mul_f64(PAUSE_DECAY)) };
+        let pause = self.value_at.replace(now).map_or(Duration::ZERO, |at| now.duration_since(at));
+        self.longest_pause = if had_stopped {
+            // The length of a hang must not become the limit for the next one.
+            2 * self.longest_pause.max(parameters.poll_interval(module).unwrap_or_default())
+        } else {
+            pause.max(self.longest_pause.mul_f64(PAUSE_DECAY))
+        };
         had_stopped
     }
 
-    /// Checks the silence. Returns whether the polling has stopped since the last check.
+    /// Checks the silence. Returns whether a parameter has become stale since the last check.
     pub(super) fn check(&mut self, parameters: &Parameters, module: &str, now: Instant) -> bool {
-        let Some(interval) = parameters.poll_interval(module).filter(|_| self.is_regular && !self.has_stopped) else { return false };
-        // A slow request may delay the polls.
-        let limit = MISSED_MAX * interval.max(self.longest_pause) + parameters.reply_timeout();
-        self.has_stopped = now.duration_since(self.silent_since) > limit;
-        self.has_stopped
+        let Some(limit) = silence_max(parameters, module, self.longest_pause) else { return false };
+        let before = (self.has_stopped, self.recent.len());
+        self.has_stopped |= self.value_at.is_some_and(|at| now.duration_since(at) > limit);
+        self.recent.retain(|_, at| now.duration_since(*at) <= limit);
+        self.has_stopped && before != (self.has_stopped, self.recent.len())
+    }
+
+    /// Returns whether neither the module's `value` nor this parameter is being updated.
+    pub(super) fn is_stale(&self, name: &str) -> bool {
+        self.has_stopped && !self.recent.contains_key(name)
     }
 }
 
-/// Marks a good reading as stale, because the polling has stopped.
-pub(super) fn stale(reading: Reading) -> Reading {
-    let (quality, message) = (Quality::Uncertain(UncertainReason::Stale), STOPPED.to_owned());
+/// Marks a good reading as stale.
+pub(super) fn stale(reading: Reading, cause: &str) -> Reading {
+    let (quality, message) = (Quality::Uncertain(UncertainReason::Stale), cause.to_owned());
     match reading {
         Reading::Value(value) | Reading::Timestamped(value, _) => {
             Reading::Degraded { value: Some(value), quality, message, keeps_last_good: false }
@@ -80,33 +96,69 @@ mod tests {
     use crate::secop::message::Message;
     use serde_json::json;
 
-    /// Returns the seconds at which a module that is polled every second is found to have stopped.
-    fn stops(status: u32, is_updated: impl Fn(u64) -> bool) -> Vec<u64> {
-        let accessibles = json!({ "pollinterval": { "datainfo": { "type": "double" } }, "status": { "constant": [status, ""] } });
-        let mut parameters = Parameters::new(json!({ "modules": { "m": { "accessibles": accessibles } } }));
-        parameters.store(&Message::parse(b"update m:pollinterval [1.0]").unwrap());
-        let start = Instant::now();
-        let mut polling = Polling::new(start);
+    /// Returns a node whose module `m` is polled every second, with these first reports at its time 1000.
+    fn node(reports: &[&str]) -> Parameters {
+        let number = json!({ "datainfo": { "type": "double" } });
+        let module = json!({ "pollinterval": 1.0, "accessibles": { "value": number, "power": number } });
+        let mut parameters = Parameters::new(json!({ "modules": { "m": module } }));
+        parameters.store_clock(r#"[null, {"t": 1000}]"#);
+        for report in reports {
+            assert!(parameters.store(&Message::parse(report.as_bytes()).unwrap()));
+        }
+        parameters
+    }
+
+    /// Returns the seconds at which a parameter becomes stale. `updated` gives the parameter that is updated in each second.
+    fn stops(reports: &[&str], name: &str, updated: impl Fn(u64) -> Option<&'static str>) -> Vec<u64> {
+        let (parameters, start, mut polling, mut was_stale) = (node(reports), Instant::now(), Polling::default(), false);
+        polling.record_connection(&parameters, "m", start);
         let step = |second: &u64| {
             let now = start + Duration::from_secs(*second);
-            if is_updated(*second) {
-                polling.record_update(&parameters, "m", now);
+            if let Some(updated) = updated(*second) {
+                polling.record_update(&parameters, ("m", updated), now);
             }
-            polling.check(&parameters, "m", now)
+            let is_announced = polling.check(&parameters, "m", now) || *second == 0;
+            let is_stale = polling.is_stale(name);
+            !std::mem::replace(&mut was_stale, is_stale) && is_stale && is_announced
         };
-        (1..1_000).filter(step).collect()
+        (0..1_000).filter(step).collect()
+    }
+
+    fn value_stops(is_updated: impl Fn(u64) -> bool) -> Vec<u64> {
+        stops(&["update m:value [1]"], "value", |second| is_updated(second).then_some("value"))
     }
 
     #[test]
     fn each_end_of_regular_updates_is_detected() {
-        assert_eq!(stops(100, |second| second <= 20 || (500..=600).contains(&second)), [36, 616]);
-        assert_eq!(stops(100, |second| second <= 100 && second.is_multiple_of(4)), [131], "the polls are slower than configured");
+        assert_eq!(value_stops(|second| second <= 20 || (500..=600).contains(&second)), [36, 616]);
+        assert_eq!(value_stops(|second| second <= 100 && second.is_multiple_of(4)), [131], "the polls are slower than configured");
     }
 
     #[test]
-    fn value_that_is_sent_only_when_it_changes_may_rest() {
-        assert!(stops(100, |_| false).is_empty());
-        assert!(stops(100, |second| second < 500 && second % 20 < 5).is_empty());
-        assert!(stops(300, |second| second < 100).is_empty());
+    fn hang_before_regular_updates_is_detected() {
+        assert_eq!(value_stops(|_| false), [16]);
+        assert_eq!(value_stops(|second| second <= 2), [18]);
+    }
+
+    #[test]
+    fn silence_before_the_connection_counts_by_the_clock_of_the_node() {
+        assert_eq!(stops(&[r#"update m:value [1, {"t": 990}]"#], "value", |_| None), [6]);
+        assert_eq!(stops(&[r#"update m:value [1, {"t": 5}]"#], "value", |_| None), [0]);
+    }
+
+    #[test]
+    fn limit_grows_for_a_node_that_repeats_unchanged_values_rarely() {
+        assert_eq!(value_stops(|second| second.is_multiple_of(30)), [16, 51]);
+    }
+
+    #[test]
+    fn other_parameter_is_stale_only_without_updates_of_its_own() {
+        assert_eq!(stops(&["update m:value [1]"], "power", |second| (second <= 100).then_some("power")), [116]);
+        assert!(stops(&["update m:value [1]"], "power", |_| Some("value")).is_empty());
+    }
+
+    #[test]
+    fn module_that_has_never_had_a_value_is_not_watched() {
+        assert!(stops(&[r#"error_update m:value ["ConfigError", "not initialized", {}]"#], "power", |_| None).is_empty());
     }
 }

@@ -46,6 +46,8 @@ class Magnet(Drivable):
 
     value = Parameter("Field", FloatRange(unit="T"), default=0)
     target = Parameter("Target field", FloatRange(-5, 5, unit="$"), default=0)
+    # It pushes its changes, and has no poller.
+    pollinterval = Parameter(export=False)
     was_busy = Parameter("Whether it has refused a target", BoolType(), default=False)
 
     def write_target(self, value):
@@ -72,6 +74,7 @@ class Stage(Drivable):
     value = Parameter("Position", FloatRange(), default=0)
     target = Parameter("Target position", FloatRange(0, 10), default=0)
     status = Parameter(datatype=StatusType(Drivable, "DISABLED"))
+    pollinterval = Parameter(export=False)
 
     @Command()
     def go(self):
@@ -92,11 +95,12 @@ class Stage(Drivable):
 
 
 class Gauge(Readable):
-    """Each reading differs from the last. Its poller hangs while the file `path` exists."""
+    """Each reading exceeds the last by `step`. Its poller hangs while the file `path` exists."""
 
     path = Parameter("", StringType())
+    step = Parameter("", FloatRange(), default=1)
 
     def read_value(self) -> float:
         while Path(self.path).exists():
             time.sleep(0.05)
-        return self.value + 1
+        return self.value + self.step
