@@ -145,11 +145,6 @@ pub trait Driver: Send {
     /// encoded results in [`NotSentReason::Unencodable`].
     fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> impl Future<Output = Result<Delivery, WriteError>> + Send;
 
-    /// Returns whether a slow write takes effect even if the bus does not wait for its response.
-    fn is_single_request(&self, _request: &WriteRequest) -> bool {
-        true
-    }
-
     /// Like [`Driver::write`]. A driver with slow writes passes the readings that are pushed meanwhile to `report`.
     fn write_and_report(
         &mut self,

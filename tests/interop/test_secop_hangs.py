@@ -5,11 +5,12 @@ import json
 import socketserver
 import subprocess
 import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import peers
 import pytest
-from harness import PROGRAM, until
+from harness import PROGRAM, Site, until
 from support import HEAD, reading, running_site
 
 pytestmark = pytest.mark.quick
@@ -61,31 +62,56 @@ def test_value_is_stale_if_its_poller_hung_before_the_connection(tmp_path: Path)
             reading(site.lab, "hall/dev/gauge")
 
 
-def test_unanswered_safe_value_gives_way_to_the_next(tmp_path: Path) -> None:
-    changed = set()
-    accessibles = {name: {"datainfo": {"type": "double"}, "readonly": False} for name in ("a", "b", "door")}
-    replies = {
-        "*IDN?": "ISSE,SECoP,,v2.0",
-        "describe": "describing . "
-        + json.dumps({"equipment_id": "cryo.lab", "timeout": 30, "modules": {"m": {"accessibles": accessibles}}}),
-        "activate": "".join(f"update m:{name} [5]\n" for name in accessibles) + "active",
-        "ping": "pong 1 [null]",
-    }
+@contextlib.contextmanager
+def tripped_site(directory: Path, modules: list[str], commands: list[str], answer: Callable[[str, str], str]) -> Iterator[Site]:
+    """Runs a site whose interlock forces the modules' targets. The node stores each change at once, and `answer` gives its replies."""
+    values = {f"{module}:target": 5.0 for module in [*modules, "door"]}
+    accessibles = {"target": {"datainfo": {"type": "double"}, "readonly": False}}
+    accessibles |= {command: {"datainfo": {"type": "command"}} for command in commands}
+    described = {module: {"accessibles": accessibles} for module in [*modules, "door"]}
+
+    def reply(action: str, specifier: str = "", value: str = "") -> str:
+        if action == "change":
+            values[specifier] = float(value)
+        return {
+            "*IDN?": "ISSE,SECoP,,v2.0",
+            "describe": "describing . " + json.dumps({"equipment_id": "cryo.lab", "timeout": 30, "modules": described}),
+            "activate": "".join(f"update {name} [{number}]\n" for name, number in values.items()) + "active",
+            "ping": "pong 1 [null]",
+        }.get(action) or answer(action, specifier)
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
             with contextlib.suppress(OSError):
-                for action, *arguments in (line.decode().split() for line in self.rfile):
-                    if action == "change":
-                        changed.add(arguments[0])
-                    else:
-                        self.wfile.write(f"{replies[action]}\n".encode())
+                for line in self.rfile:
+                    if text := reply(*line.decode().split()):
+                        self.wfile.write(f"{text}\n".encode())
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server, contextlib.ExitStack() as cleanup:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         cleanup.callback(server.shutdown)
-        text = site_toml(server.server_address[1], {name: f"m:{name}" for name in accessibles}, ', access = "rw", safe = 0')
-        text += '[interlocks.door]\nstage = "interlock"\nrequire = "hall/dev/door < 1"\ntags = ["hall/dev/a", "hall/dev/b"]\n'
-        with running_site(tmp_path, text) as site:
-            until(lambda: changed == {"m:a", "m:b"}, "both safe values have arrived")
-            until(lambda: "before a safe value or a stop was due" in site.cli("alarms", "--json") + site.cli("audit"), "one has given way")
+        text = site_toml(server.server_address[1], {module: f"{module}:target" for module in described}, ', access = "rw", safe = 0')
+        forced = json.dumps([f"hall/dev/{module}" for module in modules])
+        text += f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/dev/door < 1"\ntags = {forced}\n'
+        with running_site(directory, text) as site:
+            yield site
+
+
+def test_unanswered_safe_value_gives_way_to_the_next(tmp_path: Path) -> None:
+    changed = set()
+    with tripped_site(tmp_path, ["a", "b"], [], lambda _, specifier: changed.add(specifier) or "") as site:
+        until(lambda: changed == {"a:target", "b:target"}, "both safe values have arrived")
+        until(lambda: "before a safe value or a stop was due" in site.cli("alarms", "--json") + site.cli("audit"), "one has given way")
+
+
+def test_unanswered_target_gives_way_and_still_gets_its_go(tmp_path: Path) -> None:
+    requests = []
+
+    def answer(action: str, specifier: str) -> str:
+        requests.append(specifier)
+        return "" if len(requests) == 1 else f"{'done' if action == 'do' else 'changed'} {specifier} [0]"
+
+    with tripped_site(tmp_path, ["a", "b"], ["go"], answer) as site:
+        until(lambda: {"a:go", "b:go"} <= set(requests), "both moves have started")
+        assert requests == ["a:target", "b:target", "b:go", "a:go"]
+        reading(site.lab, "hall/dev/a", value=0)

@@ -90,11 +90,10 @@ impl<D: Driver> BusLoop<D> {
             last_values.store_pushed(device, tag, reading, at);
             last_values.report_pushed(device, &[tag], at);
         };
-        let is_single_request = self.driver.is_single_request(request);
         let outcome = tokio::select! {
             biased;
             outcome = self.driver.write_and_report(request, permit, &report) => cross_check(outcome, permit),
-            () = shared.priority.slow_write_overdue(timeout, is_single_request), if D::HAS_SLOW_WRITES => {
+            () = shared.priority.slow_write_overdue(timeout), if D::HAS_SLOW_WRITES => {
                 Err(WriteError::interrupted(DriverError::timeout("no response arrived before a safe value or a stop was due"), permit))
             }
             () = self.shared.priority.write_overdue(), if is_interruptible => {

@@ -169,9 +169,9 @@ impl PriorityLane {
         }
     }
 
-    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write has to only if it
-    /// `is_single_request`, because the device then has all of it.
-    pub(super) async fn slow_write_overdue(&self, device_timeout: Duration, is_single_request: bool) {
+    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write gives way without a
+    /// further delay.
+    pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
         if !self.is_writing() {
             futures::future::join(sleep(device_timeout), self.write_overdue()).await;
             return;
@@ -179,7 +179,7 @@ impl PriorityLane {
         sleep(device_timeout).await;
         loop {
             let added = self.added.notified();
-            if is_single_request && self.has_write() {
+            if self.has_write() {
                 return;
             }
             added.await;

@@ -35,6 +35,9 @@ const REFUSALS: [&str; 12] = [
     "Impossible",
 ];
 
+/// The cause that users see while a safe target waits for its `go`. A new owner recognizes the state by this text.
+const NOT_STARTED: &str = "the safe value was sent, but the module has not confirmed its go; set the target again";
+
 /// The SECoP driver for one bus.
 pub(crate) struct SecopDriver {
     link: Link,
@@ -47,6 +50,8 @@ pub(crate) struct SecopDriver {
     polling: BTreeMap<String, Polling>,
     /// By position, the module of each readable tag without a `max_age`.
     watched: BTreeMap<usize, String>,
+    /// The targets that were set to their safe value without a confirmed `go`. They are stale, so that the owner repeats the write.
+    unstarted: BTreeSet<String>,
     connection: Option<Connection>,
 }
 
@@ -59,9 +64,12 @@ impl SecopDriver {
         }
         let equipment_id = spec.devices.values().find_map(|device| device.server.equipment_id.clone());
         let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
-        let (mut polling, mut watched) = (BTreeMap::<String, Polling>::new(), BTreeMap::new());
+        let (mut polling, mut watched, mut unstarted) = (BTreeMap::<String, Polling>::new(), BTreeMap::new(), BTreeSet::new());
         for (index, (device_name, device)) in spec.devices.iter().enumerate() {
             for (position, (name, tag)) in tags.positions(index).zip(device.tags.iter()) {
+                if sink.was_stale(device_name, name, NOT_STARTED) {
+                    unstarted.insert(tags.all[position].1.name().to_owned());
+                }
                 if tag.access.is_readable()
                     && tag.max_age.or(device.max_age).is_none()
                     && let Some((module, _)) = tags.all[position].1.name().split_once(':')
@@ -71,13 +79,16 @@ impl SecopDriver {
                 }
             }
         }
-        Self { link, equipment_id, ping_interval, tags, readers, polling, watched, connection: None }
+        Self { link, equipment_id, ping_interval, tags, readers, polling, watched, unstarted, connection: None }
     }
 
     /// Returns the reading of a tag. A measured value is stale while the node does not poll its module.
     fn reading(&self, parameters: &Parameters, position: usize) -> Option<Reading> {
         let (tag, source) = &self.tags.all[position];
         let reading = parameters.reading(tag)?;
+        if self.unstarted.contains(source.name()) {
+            return Some(polling::stale(reading, NOT_STARTED));
+        }
         let state = self.watched.get(&position).and_then(|module| self.polling.get(module));
         let is_stale = state.zip(source.name().split_once(':')).is_some_and(|(state, (_, name))| state.is_stale(name));
         Some(if is_stale && parameters.is_measured(source.name()) { polling::stale(reading, polling::STOPPED) } else { reading })
@@ -178,6 +189,7 @@ impl Driver for SecopDriver {
         let mut connection = Connection::open(&self.link, self.equipment_id.as_deref(), self.tags.timeout_max()).await?;
         // Constants and unknown parameters get their reading although the node reports nothing.
         connection.reported.extend(self.readers.keys().cloned());
+        self.unstarted.retain(|target| connection.parameters.go_command(target).is_some());
         // A module without tags is followed too, because an edit can add some on this connection.
         let (parameters, mut earlier) = (&connection.parameters, std::mem::take(&mut self.polling));
         for module in parameters.modules() {
@@ -217,11 +229,6 @@ impl Driver for SecopDriver {
         self.write_and_report(request, permit, &drop::<Change>).await
     }
 
-    fn is_single_request(&self, request: &WriteRequest) -> bool {
-        let (_, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
-        self.connection.as_ref().is_none_or(|connection| connection.parameters.go_command(source.name()).is_none())
-    }
-
     async fn write_and_report(
         &mut self,
         request: &WriteRequest,
@@ -231,11 +238,32 @@ impl Driver for SecopDriver {
         let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
         let (parameters, specifier) = (&self.connection.as_ref().ok_or_else(not_connected)?.parameters, source.name().to_owned());
         let (action, line) = parameters.request(tag, &request.value)?;
-        let go = parameters.go_command(&specifier);
-        self.send(request.device, (action, &line), &specifier, permit, report).await?;
-        let Some(go) = go else { return Ok(Delivery::Confirmed) };
+        let Some(go) = parameters.go_command(&specifier) else {
+            return self.send(request.device, (action, &line), &specifier, permit, report).await.map(|()| Delivery::Confirmed);
+        };
+        let is_safe = tag.is_safe(&request.value);
+        let is_stored =
+            matches!(parameters.reading(tag), Some(Reading::Value(value) | Reading::Timestamped(value, _)) if tag.is_safe(&value));
+        // The bus may drop this future at any await, so the mark precedes the change.
+        let is_first_attempt = is_safe && self.unstarted.insert(specifier.clone());
+        // A repeated attempt skips a change that has arrived. Otherwise, two slow targets could interrupt each other forever.
+        if (!is_safe || is_first_attempt || !is_stored)
+            && let Err(error) = self.send(request.device, (action, &line), &specifier, permit, report).await
+        {
+            if is_first_attempt && !matches!(error, WriteError::MayHaveReached(_)) {
+                self.unstarted.remove(&specifier);
+            }
+            return Err(error);
+        }
         match self.send(request.device, ("do", &format!("do {go}\n")), &go, permit, report).await {
-            Ok(()) => Ok(Delivery::Confirmed),
+            Ok(()) => {
+                if self.unstarted.remove(&specifier)
+                    && let Some(connection) = &mut self.connection
+                {
+                    connection.reported.insert(specifier);
+                }
+                Ok(Delivery::Confirmed)
+            }
             Err(error @ WriteError::MayHaveReached(_)) => Err(error),
             Err(WriteError::NotSent(NotSentReason::Driver(error))) => Err(WriteError::MayHaveReached(error)),
             Err(error) => {
@@ -260,6 +288,7 @@ impl Driver for SecopDriver {
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
         self.connection = old.connection.take();
         self.polling.append(&mut old.polling);
+        self.unstarted.append(&mut old.unstarted);
         if let Some(connection) = &mut self.connection {
             // The connection knows all parameters, so the changed devices get their first readings from it.
             let is_changed = |position: &usize| !unchanged.values().any(|device| *device == self.tags.locate(*position).0);
