@@ -15,6 +15,8 @@ from support import LONG_LEASE, reading, running_site, set_secret
 
 import labkeeper
 
+long_lease = pytest.mark.parametrize("site", [LONG_LEASE], ids=["long_lease"], indirect=True)
+
 
 @pytest.fixture
 def site(request, tmp_path):
@@ -25,7 +27,7 @@ def site(request, tmp_path):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("site", [LONG_LEASE], ids=["long_lease"], indirect=True)
+@long_lease
 def test_one_node_answers_during_a_handover_and_a_draining_node_disconnects(site):
     answers, is_done = [], threading.Event()
     searcher = threading.Thread(
@@ -62,19 +64,62 @@ def test_clients_of_a_killed_node_come_back_and_times_rise(site, kind, capfd):
     assert not any(warning in capfd.readouterr().err for warning in ("Identical process variable", "Duplicate"))
 
 
-def test_release_of_a_button_runs_nothing_after_a_failover(site) -> None:
-    def put(node, value: float) -> bool:
-        with RawCa(node.epics) as client:
-            client.send(19, 6, 1, client.channel(pv("step:SP")), 1, struct.pack(">d", value))
-            return client.receive(19)[3] == 1
+def put_step(node, value: float) -> bool:
+    """Puts a value to a numeric action, and returns whether that has succeeded."""
+    with RawCa(node.epics) as client:
+        client.send(19, 6, 1, client.channel(pv("step:SP")), 1, struct.pack(">d", value))
+        return client.receive(19)[3] == 1
 
-    assert put(site.owner("hall"), 0) and put(site.owner("hall"), 1)
+
+@long_lease
+def test_release_of_a_button_runs_nothing_after_a_failover(site) -> None:
+    assert put_step(site.owner("hall"), 0) and put_step(site.owner("hall"), 1)
     site.owner("hall").kill()
-    site.lab.set(tag("level"), 9, wait="verified")
+    site.lab.set(tag("level"), 9, wait="verified", expires="1m")
     successor = site.owner("hall")
     until(lambda: answering(pv("step:SP")) == [successor.epics], "the new owner answers")
-    assert (put(successor, 0), site.lab.measure(tag("step")).value) == (False, 1)
-    assert (put(successor, 0), site.lab.measure(tag("step")).value) == (True, 0)
+    assert (put_step(successor, 0), site.lab.measure(tag("step")).value) == (False, 1)
+    assert (put_step(successor, 0), site.lab.measure(tag("step")).value) == (True, 0)
+
+
+@long_lease
+def test_release_runs_nothing_at_a_node_that_has_missed_the_press(site) -> None:
+    first, second, _ = site.nodes.values()
+    assert put_step(first, 7) and put_step(second, 1)
+    assert (put_step(first, 0), site.lab.measure(tag("step")).value) == (False, 1)
+    assert (put_step(first, 0), site.lab.measure(tag("step")).value) == (True, 0)
+
+
+@long_lease
+@pytest.mark.parametrize("is_owner", [True, False])
+def test_release_runs_nothing_if_its_press_was_lost(site, is_owner: bool) -> None:
+    owner = site.owner("hall")
+    lost = owner if is_owner else next(node for node in site.nodes.values() if node not in (owner, site.leader()))
+    assert put_step(owner, 7)
+    with RawCa(lost.epics) as client:
+        channel = client.channel(pv("step:SP"))
+        lost.freeze()
+        client.send(4, 6, 1, channel, 1, struct.pack(">d", 1))
+        lost.kill()
+    if is_owner:
+        site.lab.set(tag("level"), 9, wait="verified", expires="1m")
+        owner = site.owner("hall")
+        until(lambda: answering(pv("step:SP")) == [owner.epics], "the new owner answers")
+    assert (put_step(owner, 0), site.lab.measure(tag("step")).value) == (False, 7)
+    if is_owner:
+        assert (put_step(owner, 0), site.lab.measure(tag("step")).value) == (True, 0)
+
+
+def test_release_runs_nothing_after_the_only_node_has_restarted(tmp_path) -> None:
+    with running_site(tmp_path, site_toml(), epics=True) as site:
+        node = site.owner("hall")
+        until(lambda: answering(pv("step:SP")), "the node answers")
+        assert put_step(node, 0) and put_step(node, 7)
+        node.kill()
+        node.start()
+        until(lambda: answering(pv("step:SP")), "the node answers again")
+        reading(site.lab, tag("step"))
+        assert (put_step(node, 0), site.lab.measure(tag("step")).value) == (False, 7)
 
 
 def test_pv_that_was_never_read_is_invalid_and_has_a_time(tmp_path):

@@ -138,9 +138,7 @@ impl Backend for Client {
             Ok((name, caller)) => {
                 let reason = format!("{} put from {} by {:?} (claimed)", self.protocol.as_str(), self.address, self.claimed_user);
                 let (actor, stalls) = (self.anonymous_name(), self.hub.stalls.count());
-                self.hub
-                    .lanes
-                    .submit(&self.hub, QueuedPut { put, name, caller, actor, reason, stalls, completions, may_be_release: false });
+                self.hub.lanes.submit(&self.hub, QueuedPut { put, name, caller, actor, reason, stalls, completions, press_window: None });
             }
         }
     }

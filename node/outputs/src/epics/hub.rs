@@ -26,7 +26,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 /// The interval between steps. Screens redraw no faster, and a slower rate would skip the samples of a tag that is polled every 100 ms.
-const STEP_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// How often all PVs and rights are derived again. Values go stale and tokens expire without any event.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a server answers no search after its start or a stall. The other nodes learn within half of this that it listens.
@@ -179,7 +179,7 @@ impl Hub {
     /// Follows the site configuration, and this node's role for each segment.
     fn update_site(&self, may_answer: bool, pending: &mut Pending) {
         let (now, old) = (Instant::now(), self.segments.read().clone());
-        let (site, roles) = self.services.tags.with_readings(|machine, readings| {
+        let (site, roles, servers) = self.services.tags.with_readings(|machine, readings| {
             let mut view = self.site_view(machine, readings);
             view.is_current &= may_answer;
             let role = |segment: &Name| {
@@ -187,8 +187,10 @@ impl Hub {
                 let is_owner_lost = owner.is_some_and(|owner| !(readings.is_reachable)(owner));
                 (segment.clone(), old.get(segment).copied().unwrap_or_default().next(&view, owner, is_owner_lost, now))
             };
-            (Arc::clone(machine.site()), machine.site().segments.keys().map(role).collect::<BTreeMap<_, _>>())
+            let servers = view.listening.iter().filter_map(|node| Some((*node, machine.session(*node)?.id))).collect();
+            (Arc::clone(machine.site()), machine.site().segments.keys().map(role).collect::<BTreeMap<_, _>>(), servers)
         });
+        self.buttons.lock().observe(servers, self.stalls.count(), now);
         let changes = || roles.iter().map(|(segment, role)| (old.get(segment).copied().unwrap_or_default(), role));
         pending.needs_review |= changes().any(|(old, new)| old.serves_channels != new.serves_channels);
         let has_taken_over = changes().any(|(old, new)| new.answers_searches && !old.answers_searches);
@@ -202,9 +204,12 @@ impl Hub {
         }
     }
 
+    pub(super) fn me(&self, machine: &Machine) -> NodeId {
+        machine.node_by_name(self.services.status.me.name.as_str()).map_or(NodeId(0), |(id, _)| id)
+    }
+
     fn site_view(&self, machine: &Machine, readings: &Readings<'_>) -> SiteView {
-        let status = &self.services.status;
-        let me = machine.node_by_name(status.me.name.as_str()).map_or(NodeId(0), |(id, _)| id);
+        let (status, me) = (&self.services.status, self.me(machine));
         let listens = |id: NodeId| id == me || status.peers.serves_epics(id);
         let has_session = |id: NodeId| machine.session(id).is_some_and(|session| session.alive);
         let nodes = || machine.nodes().keys().copied();

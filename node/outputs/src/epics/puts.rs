@@ -7,8 +7,8 @@
 //!
 //! A lane outlives the connection, because `caput` disconnects right after its put. No connection ever waits for a lane.
 
-use super::buttons::{Meaning, is_press_committed};
-use super::hub::Hub;
+use super::buttons::{Meaning, committed_press, logged_failure};
+use super::hub::{Hub, STEP_INTERVAL};
 use super::view::{Outcome, describe};
 use labkeeper_api::auth::DelegatedCaller;
 use labkeeper_api::error::ApiError;
@@ -26,7 +26,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The most puts that wait in one lane. Only actions and stops accumulate, and no operator clicks that often during one commit.
 const WAITING_MAX: usize = 64;
@@ -51,8 +51,8 @@ pub(super) struct QueuedPut {
     /// The number of stalls of this process when the put was read.
     pub stalls: u64,
     pub completions: Completions,
-    /// Whether it may be the release of a button that was pressed at another node.
-    pub may_be_release: bool,
+    /// For a 0 that may be the release of a button: the time since which its press may have gone to another node.
+    pub press_window: Option<Instant>,
 }
 
 /// The result of committing a put.
@@ -71,7 +71,7 @@ impl Lanes {
     pub(super) fn submit(&self, hub: &Arc<Hub>, mut put: QueuedPut) {
         match put.meaning(hub) {
             Meaning::Command => {}
-            Meaning::Unknown => put.may_be_release = true,
+            Meaning::Unknown(since) => put.press_window = Some(since),
             Meaning::Ignored => return put.ignore(),
             Meaning::Release => return put.complete(Ok(())),
         }
@@ -105,7 +105,10 @@ async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
     let (tag, mut next) = (first.name.tag.clone(), Some(first));
     while let Some(put) = next {
         match put.caller.scope(put.commit(&hub)).await {
-            Ok(Committed::Command(command)) => drop(tokio::spawn(put.finish(Arc::clone(&hub), *command))),
+            Ok(Committed::Command(command)) => {
+                hub.buttons.lock().handle(put.button(), command.log_index, Instant::now());
+                tokio::spawn(put.finish(Arc::clone(&hub), *command));
+            }
             Ok(Committed::Stop(stop)) => drop(tokio::spawn(put.finish_stop(Arc::clone(&hub), *stop))),
             Ok(Committed::Nothing) => put.ignore(),
             Err(error) => put.fail(&hub, &error),
@@ -119,10 +122,15 @@ impl QueuedPut {
         self.put.pv.snapshot().meta.convert_put(self.put.value.clone())
     }
 
+    /// Returns the PV and the client.
+    fn button(&self) -> (&str, &str) {
+        (self.put.pv.name.as_str(), self.actor.as_str())
+    }
+
     fn meaning(&self, hub: &Hub) -> Meaning {
         let (publications, value) = (hub.publications(), self.value());
         let Some((_, tag)) = publications.site.tag(&self.name.tag) else { return Meaning::Command };
-        hub.buttons.lock().put((self.put.pv.name.as_str(), self.actor.as_str()), self.name.role, tag, &value, Instant::now())
+        hub.buttons.lock().put(self.button(), self.name.role, tag, &value, Instant::now())
     }
 
     fn complete(&self, outcome: Result<(), String>) {
@@ -136,16 +144,31 @@ impl QueuedPut {
         self.complete(if self.put.waits { Err(describe("ignored", ErrorCode::BadRequest, message)) } else { Ok(()) });
     }
 
-    /// Looks for the press in the log. After a failover, this node may not have applied it yet.
-    async fn follows_committed_press(&self, hub: &Hub) -> Result<bool, ApiError> {
-        let (cluster, now) = (&hub.services.cluster, clock::now());
+    /// Returns whether a 0 follows a press that another node has committed. Fails if a press may have been lost since this time.
+    async fn follows_press(&self, hub: &Hub, since: Instant) -> Result<bool, ApiError> {
+        let cluster = &hub.services.cluster;
+        let are_servers_alive = wait_for_servers(hub, since).await;
+        // After a failover, this node may not have applied the press yet.
         let barrier = cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT).await;
         barrier.map_err(|_| ApiError::new(ErrorCode::NoLeader, "this node cannot reach a leader"))?;
-        Ok(cluster.read(|machine| is_press_committed(machine, &self.name.tag, &self.reason, now)))
+        let (now, tag) = (clock::now(), &self.name.tag);
+        let (press, failure) = cluster
+            .read(|machine| (committed_press(machine, tag, &self.reason, now), logged_failure(machine, tag.segment(), hub.me(machine))));
+        let is_new = hub.buttons.lock().handle(self.button(), press.unwrap_or(0), Instant::now());
+        if press.is_some() && is_new {
+            return Ok(true);
+        }
+        if !are_servers_alive || failure.is_some_and(|at| now.saturating_since(at) < since.elapsed()) {
+            let message = "after a failover, this 0 may be a button's release; put it again, or give the action needs_value";
+            return Err(ApiError::new(ErrorCode::BadRequest, message));
+        }
+        Ok(false)
     }
 
     async fn commit(&self, hub: &Hub) -> Result<Committed, ApiError> {
-        if self.may_be_release && self.follows_committed_press(hub).await? {
+        if let Some(since) = self.press_window
+            && self.follows_press(hub, since).await?
+        {
             return Ok(Committed::Nothing);
         }
         if hub.stalls.count() != self.stalls {
@@ -234,6 +257,26 @@ impl QueuedPut {
             let has_succeeded = is_accepted || matches!(command.state(), CommandState::Written | CommandState::Verified);
             Some(if has_succeeded { Ok(()) } else { Err(Outcome::of(command).text) })
         })
+    }
+}
+
+/// Waits until every server has renewed its session, because a client notices a failed server before this node does. Returns `false` if
+/// one has failed since this time.
+async fn wait_for_servers(hub: &Hub, since: Instant) -> bool {
+    let servers: Vec<_> = hub.buttons.lock().servers().collect();
+    let sessions = || hub.services.cluster.read(|machine| servers.iter().map(|node| machine.session(*node).copied()).collect::<Vec<_>>());
+    let before = sessions();
+    let renew_max = before.iter().flatten().map(|session| session.terms.renew).max().unwrap_or_default();
+    let deadline = Instant::now() + renew_max + CATCH_UP_TIMEOUT;
+    loop {
+        let have_renewed = sessions().iter().zip(&before).all(|(now, before)| now != before);
+        if hub.buttons.lock().has_failed_since(since) || Instant::now() >= deadline {
+            return false;
+        }
+        if have_renewed {
+            return true;
+        }
+        sleep(STEP_INTERVAL).await;
     }
 }
 
