@@ -247,6 +247,39 @@ async fn tag_keeps_its_history_after_changing_name_and_unit() -> anyhow::Result<
 }
 
 #[tokio::test]
+async fn import_under_a_new_name_hides_no_import_of_a_reused_name() -> anyhow::Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (client, from) = (&cluster.nodes[0].client, now_ms()?);
+    set_values(&cluster.clients(), 1..2).await?;
+    wait_for_history(&cluster, from, 1.0).await?;
+    // The site records the rename to `supply`. It has recorded `s02` from its start, so that rename is older.
+    let (recorded, older, old) = ("cryo/bank-cryo/supply", "cryo/bank-cryo/s02", from - DAY_MS);
+    reconfigure(client, |site| {
+        let device = site.devices.get_mut("bank-cryo").context("the device")?;
+        let was = vec![v1::FormerName { tag: TAG.to_owned(), factor: None }];
+        let other = device.tags.get("s01").context("the tag")?.clone();
+        device.tags.insert("supply".to_owned(), v1::Tag { was: was.clone(), access: v1::Access::Read.into(), ..other });
+        device.tags.get_mut("s02").context("the tag")?.was = was;
+        Ok(())
+    })
+    .await?;
+    let renamed_ms = now_ms()?;
+    set_values(&cluster.clients(), 2..3).await?;
+    wait_for_agreement(&cluster, recorded, renamed_ms, |history| history.samples.iter().any(|sample| sample.value == Some(2.0))).await?;
+    for (tag, time_ms, value, expected) in [(TAG, old + 1_000, 8, 200), (recorded, old, 7, 200), (older, old, 7, 400)] {
+        let (status, body) = client.post_text("/api/v1/history", format!("time,{tag}\n{time_ms},{value}\n")).await?;
+        ensure!(status == expected && body.contains("would hide") == (expected == 400), "{tag}: {status} {body}");
+    }
+    for (tag, expected) in [(recorded, &[7.0, 8.0][..]), (older, &[8.0])] {
+        let starts_right = |history: &SampleHistory| {
+            history.samples.iter().filter_map(|sample| sample.value).take(expected.len()).eq(expected.iter().copied())
+        };
+        wait_for_agreement(&cluster, tag, old, starts_right).await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::Result<()> {
     let started_ms = now_ms()?;
     let cluster = Cluster::start(1).await?;

@@ -1,4 +1,4 @@
-//! Finds the measurements that an import replaces, and applies `keep_existing`.
+//! Finds the measurements that an import replaces, applies `keep_existing`, and refuses an import that would hide samples.
 
 use super::{History, ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
@@ -6,6 +6,7 @@ use labkeeper_history::csv::format_time;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
+use labkeeper_model::ErrorCode;
 use labkeeper_recorder::{ImportComparison, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::spawn_blocking;
@@ -58,6 +59,16 @@ impl History {
             let (context, interval_ms) = (history.segment_state(&batch.segment), rollups.first().map_or(1, |rollup| rollup.interval_ms));
             let import = ImportComparison { tags: &tags, samples: &batch.samples, interval_ms, keep_existing, context, rows_max: ROWS_MAX };
             let overlap = history.recorder.compare_import(&import).map_err(|_| too_many_samples())?;
+            // Restored history has the true start of each tag.
+            if batch.coverage.is_none()
+                && let Some(tag) = history.recorder.find_hiding_tag(&import, &overlap)
+                && let Some(former) = tag.former_names.first()
+            {
+                let (tag, former) = (&tag.series.tag, &former.series.tag);
+                let problem = format!("{tag}: these samples would hide later ones that were imported under its former name {former}");
+                let remedy = format!("import them as {former}, or remove `was` during the import if they are from after the rename");
+                return Err(ApiError::new(ErrorCode::BadRequest, format!("{problem}, which another tag has now; {remedy}")));
+            }
             let mut counts = vec![0_u64; batch.tags.len()];
             overlap.skipped.iter().for_each(|index| counts[batch.samples[*index].tag as usize] += 1);
             let names = batch.tags.iter().map(|header| format!("{}/{}", batch.segment, header.tag));

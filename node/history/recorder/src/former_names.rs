@@ -2,7 +2,9 @@
 
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapReason;
+use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
 use labkeeper_history::trend::FINE_ROLLUP_MS;
@@ -58,7 +60,7 @@ impl Recorder {
     }
 
     /// A former name ends at the first measured sample of the next name. A reused name also ends at an imported one, unless this site has
-    /// measured it before the rename. A restored history consists of imports, and must not mix two tags.
+    /// recorded it before the rename. A restored history consists of imports, and must not mix two tags.
     fn prepend_former_names(
         &self,
         queried: &QueriedTag,
@@ -71,10 +73,18 @@ impl Recorder {
         let (mut at_ms, mut next_start_ms) = (to_ms, result.first_sample_ms());
         for previous in &queried.former_names {
             let PreviousName { series, factor, is_reused, context } = previous;
-            if self.has_imports(next_name.tag.segment(), (from_ms, at_ms), options.interval_ms) {
+            let has_imports = self.has_imports(next_name.tag.segment(), (from_ms, at_ms), options.interval_ms);
+            let may_prepend = has_imports || next_start_ms.is_none_or(|start_ms| start_ms > from_ms);
+            let recorded_ms = if *is_reused && may_prepend { self.first_recorded_ms(next_name) } else { None };
+            if recorded_ms.is_some_and(|recorded_ms| recorded_ms <= from_ms) {
+                // The whole range is after the rename, so the former name's samples are those of the other tag.
+                break;
+            }
+            if has_imports {
                 let measured = self.query_measured(next_name, (from_ms, at_ms), next_context, options)?;
                 let times_ms = [from_ms, next_start_ms.unwrap_or(at_ms), measured.first_sample_ms().unwrap_or(at_ms)];
-                if !is_reused || self.was_measured_before_rename(previous, &measured, times_ms, options)? {
+                let is_rename_known = || recorded_ms.is_some_and(|recorded_ms| self.has_recorded_rename(series, next_name, recorded_ms));
+                if !is_reused || is_rename_known() || self.was_measured_before_rename(previous, &measured, times_ms, options)? {
                     next_start_ms = measured.first_sample_ms();
                 }
             }
@@ -95,6 +105,44 @@ impl Recorder {
             result = result.prepend_former(former, *factor, [from_ms, at_ms, to_ms], &queried.unit, &queried.kind);
         }
         Ok(result)
+    }
+
+    /// Returns when this site began to record a tag. Its setpoint follows its reading.
+    fn first_recorded_ms(&self, series: &Series) -> Option<i64> {
+        let reading = Series { tag: series.tag.clone(), is_setpoint: false };
+        self.first_chunk_ms(series.tag.segment(), Some(&reading.name()))
+    }
+
+    /// Returns whether this site has recorded the former name, and the segment of the next name, before the next name began at `next_ms`.
+    fn has_recorded_rename(&self, former: &Series, next: &Series, next_ms: i64) -> bool {
+        let is_earlier = |first_ms: Option<i64>| first_ms.is_some_and(|first_ms| first_ms < next_ms);
+        is_earlier(self.first_recorded_ms(former)) && is_earlier(self.first_chunk_ms(next.tag.segment(), None))
+    }
+
+    /// Returns whether an import that starts at `from_ms` would remove imported samples of a reused name from a tag's history. That happens
+    /// if only the tag's first sample shows the time of the rename.
+    pub(crate) fn would_hide_imports(&self, queried: &QueriedTag, from_ms: i64, context: &QueryContext, options: QueryOptions) -> bool {
+        let Some(former) = queried.former_names.first().filter(|former| former.is_reused) else { return false };
+        let (series, recorded_ms) = (&queried.series, self.first_recorded_ms(&queried.series));
+        if recorded_ms.is_some_and(|recorded_ms| self.has_recorded_rename(&former.series, series, recorded_ms)) {
+            return false;
+        }
+        let mut rename_ms = recorded_ms.unwrap_or(context.now_ms);
+        if let Some(chunk_ms) = self.first_chunk_ms(&import_segment(series.tag.segment()), Some(&series.name())) {
+            // A chunk covers at most a day, and can start before the tag's first sample.
+            rename_ms = rename_ms.min(chunk_ms + DAY_MS);
+            if from_ms < rename_ms && chunk_ms < rename_ms {
+                let first = self.query(series, chunk_ms, rename_ms, context, options);
+                rename_ms = first.map_or(chunk_ms, |first| first.first_sample_ms().unwrap_or(rename_ms));
+            }
+        }
+        let is_hidden = |time_ms: &i64| from_ms < *time_ms && *time_ms < rename_ms;
+        let imports = import_segment(former.series.tag.segment());
+        from_ms < rename_ms
+            && match self.query_stored(&imports, &former.series, (from_ms, rename_ms), &former.context, options) {
+                Ok(result) => result.runs.iter().any(|run| run.rows.time_ms.iter().any(is_hidden)),
+                Err(TooManyRows) => true,
+            }
     }
 
     /// Returns whether a former name was measured while the next name did not exist. `next` holds the measurements of the next name. They

@@ -58,6 +58,22 @@ impl Recorder {
         Ok(overlap)
     }
 
+    /// Returns a tag whose history would lose the imported samples of its former name, which another tag has now. It blocks while it
+    /// reads files.
+    #[must_use]
+    pub fn find_hiding_tag<'a>(&self, import: &ImportComparison<'a>, overlap: &Overlap) -> Option<&'a QueriedTag> {
+        let options = QueryOptions { rows_max: import.rows_max, interval_ms: 0 };
+        let hides = |(number, tag): &(u32, &QueriedTag)| {
+            let stored =
+                import.samples.iter().enumerate().filter(|(index, sample)| sample.tag == *number && !overlap.skipped.contains(index));
+            stored
+                .map(|(_, sample)| sample.time_ms)
+                .min()
+                .is_some_and(|from_ms| self.would_hide_imports(tag, from_ms, &import.context, options))
+        };
+        (0..).zip(import.tags).filter(|(_, tag)| tag.former_names.iter().any(|former| former.is_reused)).find(hides).map(|(_, tag)| tag)
+    }
+
     /// Compares the samples at `indexes`, which are sorted by tag.
     fn compare_period(&self, import: &ImportComparison<'_>, indexes: &[usize], overlap: &mut Overlap) -> Result<(), TooManyRows> {
         let ImportComparison { tags, samples, interval_ms, keep_existing, rows_max, .. } = *import;

@@ -334,19 +334,72 @@ async fn last_of_concurrent_imports_wins_on_every_node() {
     }
 }
 
-/// Returns the values of `renamed`, whose former name `level` belongs to another tag, after an import of 50 under the new name.
+/// Returns the tag `renamed`, whose former name `level` belongs to another tag.
+fn renamed() -> crate::QueriedTag {
+    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
+    let former = crate::PreviousName { series: level(), factor: None, is_reused: true, context: context.into() };
+    let series = labkeeper_history::series::Series::parse("cryo/bank/renamed").expect("a tag");
+    let kind = site().tag(&level().tag).expect("a tag").1.value_type.to_string();
+    crate::QueriedTag { series, unit: "mm".into(), kind, former_names: vec![former] }
+}
+
+fn renamed_values(node: &TestNode, range_ms: (i64, i64)) -> Vec<f64> {
+    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
+    let runs = node.recorder.query_with_former_names(&[renamed()], range_ms, &context, ALL, |_, result| result.runs);
+    runs.expect("within the row limit").into_iter().flatten().flat_map(|run| run.rows.value).collect()
+}
+
+/// Returns the values of `renamed` in the first 20 s, after an import of 50 under the new name.
 fn values_after_import_under_new_name(node: &mut TestNode, second: u64) -> Vec<f64> {
     let mut import = batch(1, second..second + 1, 50.0);
     import.tags[0].tag = "bank/renamed".into();
-    let kind = import.tags[0].kind.clone();
     let _reply = node.recorder.queue_import(import, at(100).1.as_millis());
     node.round(100);
-    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
-    let former = crate::PreviousName { series: level(), factor: None, is_reused: true, context: context.clone().into() };
-    let series = labkeeper_history::series::Series::parse("cryo/bank/renamed").expect("a tag");
-    let tags = [crate::QueriedTag { series, unit: "mm".into(), kind, former_names: vec![former] }];
-    let runs = node.recorder.query_with_former_names(&tags, (0, 20_000), &context, ALL, |_, result| result.runs);
-    runs.expect("within the row limit").into_iter().flatten().flat_map(|run| run.rows.value).collect()
+    renamed_values(node, (0, 20_000))
+}
+
+/// Records a site that has both tags, and one sample of `level`.
+fn record_both_tags(node: &mut TestNode, second: u64) {
+    let mut site = (*site()).clone();
+    let bank = site.devices.values_mut().next().expect("a device");
+    let level = bank.tags.get("level").expect("a tag").clone();
+    bank.tags.insert(labkeeper_model::Name::new("renamed").expect("a name"), level);
+    let recording = node.recorder.record(crate::fixture::stream(8), "lab-a", "an edit", &site.into(), at(second).0);
+    record_seconds(node, &recording, second..second + 1);
+}
+
+fn would_hide(node: &TestNode, second: u64) -> bool {
+    let context = QueryContext { now_ms: at(100).1.as_millis(), ..QueryContext::default() };
+    node.recorder.would_hide_imports(&renamed(), at(second).1.as_millis(), &context, ALL)
+}
+
+#[test]
+fn recorded_rename_keeps_the_imports_of_a_reused_name() {
+    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let mut node = TestNode::start(&disk, 30).expect("disk space");
+    let recording = node.record(7, 30);
+    record_seconds(&mut node, &recording, 30..32);
+    drop(recording);
+    record_both_tags(&mut node, 40);
+    assert!(import_seconds(&mut node, 50, 10..13, 1.0));
+    assert!(!would_hide(&node, 5));
+    assert_eq!(values_after_import_under_new_name(&mut node, 5), [50.0, 1.0, 1.0, 1.0]);
+    let _recording = node.record(9, 2 * DAY);
+    node.round(2 * DAY);
+    node.compact_with_retention(&disk, &hours, 2 * DAY + 4_000, 9).expect("disk space");
+    node.recorder.head.write().evict(0);
+    assert_eq!(renamed_values(&node, (0, 20_000)), [50.0, 1.0, 1.0, 1.0], "from files");
+    assert!(!renamed_values(&node, (40_000, 45_000)).contains(&40.0), "this sample is of the other tag");
+}
+
+#[test]
+fn import_that_would_move_an_unrecorded_rename_is_detected() {
+    let mut node = TestNode::start(&SimulatedDisk::default(), 40).expect("disk space");
+    record_both_tags(&mut node, 40);
+    assert!(import_seconds(&mut node, 50, 10..15, 1.0));
+    assert_eq!([5, 13, 14, 45].map(|second| would_hide(&node, second)), [true, true, false, false]);
+    values_after_import_under_new_name(&mut node, 12);
+    assert_eq!([5, 11, 12, 13].map(|second| would_hide(&node, second)), [true, false, false, false]);
 }
 
 #[test]

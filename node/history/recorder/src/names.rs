@@ -1,4 +1,4 @@
-//! Lists the tags that have history. It reads only file footers, not samples.
+//! Lists the tags that have history, and finds where their history starts. It reads only file footers, not samples.
 
 use crate::recorder::Recorder;
 use labkeeper_history::files::{Tier, day_of};
@@ -37,5 +37,27 @@ impl Recorder {
             }
         }
         Ok(names)
+    }
+
+    /// Returns the start of the first chunk that lists "device/tag", or of any chunk. `storage_name` is a segment or its imports.
+    pub(crate) fn first_chunk_ms(&self, storage_name: &str, tag: Option<&str>) -> Option<i64> {
+        let in_memory = self.head.read().chunks(storage_name).and_then(|chunks| {
+            let listing = chunks.values().filter(|chunk| tag.is_none_or(|tag| chunk.tag_header(tag).is_some()));
+            listing.map(|chunk| chunk.span.from_ms).min()
+        });
+        let mut first_ms = in_memory;
+        for store in [Tier::Hours, Tier::Samples].into_iter().filter_map(|tier| self.store(tier)) {
+            for name in store.files_for_days(storage_name, i64::MIN, i64::MAX) {
+                // A chunk is stored under the day on which it ends.
+                if first_ms.is_some_and(|first_ms| name.day > day_of(first_ms) + 1) {
+                    break;
+                }
+                let Ok(Some(file)) = store.read(&name) else { continue };
+                let lines: Vec<_> = file.footer().tags().filter(|line| Some(line.tag) == tag).collect();
+                let listing = file.footer().chunks.iter().filter(|(table, _)| tag.is_none() || lines.iter().any(|line| line.is_in(*table)));
+                first_ms = listing.map(|(_, span)| span.from_ms).chain(first_ms).min();
+            }
+        }
+        first_ms
     }
 }

@@ -205,11 +205,23 @@ impl Recorder {
     pub(crate) fn query_measured(
         &self,
         series: &Series,
+        range_ms: (i64, i64),
+        context: &QueryContext,
+        options: QueryOptions,
+    ) -> Result<QueryResult, TooManyRows> {
+        self.query_stored(series.tag.segment(), series, range_ms, context, options)
+    }
+
+    /// Like [`Self::query`], but only for the data under one storage name, which is a segment or its imports.
+    pub(crate) fn query_stored(
+        &self,
+        storage_name: &str,
+        series: &Series,
         (from_ms, to_ms): (i64, i64),
         context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        let sources = self.find_sources(series.tag.segment(), (from_ms, to_ms), options.interval_ms, &|_| true);
+        let sources = self.find_sources(storage_name, (from_ms, to_ms), options.interval_ms, &|_| true);
         let (mut scan, mut rows_left) = (sources.scan(options.interval_ms >= FINE_ROLLUP_MS), options.rows_max);
         let parts = scan.parts(self, &series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
         let build = if series.is_setpoint { build_setpoint_result } else { build_result };

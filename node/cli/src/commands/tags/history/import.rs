@@ -301,12 +301,6 @@ impl Summary {
             let message = format!("{tag}: the site has no segment {}", tag.segment());
             return Err(CliError::usage(ErrorCode::UnknownTag, message, "import it under an existing segment"));
         }
-        for (path, (_, tag)) in paths.iter().filter_map(|path| Some((path, site.tag(path)?))) {
-            for former in tag.was.iter().filter(|former| site.tag(&former.tag).is_some()) {
-                let problem = format!("another tag now has the former name of {path}, so this import can hide imports under that name");
-                note(format!("warning: {problem}; import samples from before the rename as {}", former.tag));
-            }
-        }
         if self.beyond_retention > 0 {
             let message = format!(
                 "{} samples are from before {} and exceed the retention (`keep` in node.toml)",
