@@ -20,6 +20,8 @@ ALLOCATE := GLIBC_TUNABLES=glibc.malloc.tcache_count=2000
 TEST_MAINS := $(shell grep -rl --include=main.rs automod:: drivers node proto raft tests/sim tests/tests)
 TEST_MODULES := $(wildcard $(TEST_MAINS:main.rs=*.rs))
 UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
+# The manual's page has only a summary, so a request to write it goes to the file with the reports.
+override WRITE := $(WRITE:docs/reference/benchmarks.md=benches/results.md)
 # Published figures come from the profile of the packages. Other measurements save its slow link.
 PROFILE = $(if $(WRITE),dist,release)
 OPTIMISED = $(CURDIR)/target/$(PROFILE)/labkeeper
@@ -189,7 +191,7 @@ conformance-only: SELECTED = $(ONLY)
 conformance-%:
 	@$(STEP) "conformance: $*" $(CONFORMANCE) -k '$(or $(SELECTED),$*)'
 
-interop-bench: ui python-package ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
+interop-bench: ui python-package ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=benches/results.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "peers" scripts/setup-interop.sh full
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "benchmarks" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) scripts/interop.sh benches/interop/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
@@ -216,12 +218,12 @@ python-programs: build python-package ## kill and freeze the node of a running p
 	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py
 
 python-faults python-bench: export LABKEEPER_BIN := $(OPTIMISED)
-python-faults: ui python-package ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
+python-faults: ui python-package ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
 
 .PHONY: measure-bench
-measure-bench: ui python-package ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
+measure-bench: ui python-package ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=benches/results.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
@@ -236,7 +238,7 @@ computed-bench: ui python-package ## measure the processor time of 1,000 compute
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "computed tags" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(IN_PYTHON) tests/bench_computed.py
 
-python-bench: ui python-package ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
+python-bench: ui python-package ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
@@ -270,7 +272,7 @@ timing: setup build ## check the tests' bounds on wall time, one test at a time,
 	@$(STEP) "pulled field cables" env LABKEEPER_FULL=1 LABKEEPER_TIMED=1 LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(CONFORMANCE) -k pulled_cable
 
 MINUTES ?= 10
-budgets: build browser-setup ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=docs/reference/benchmarks.md
+budgets: build browser-setup ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
 
@@ -307,7 +309,7 @@ soak: build ## repeat the failover tests for hours: make soak ROUNDS=1000
 
 # Samples per second of the whole lab. The optimised binary must sustain this rate through all faults, sharing two cores with the tests.
 RATE ?= 20000
-chaos: build ## run random fault scenarios at 20,000 samples a second, then with every driver: make chaos ROUNDS=200 WRITE=docs/reference/benchmarks.md
+chaos: build ## run random fault scenarios at 20,000 samples a second, then with every driver: make chaos ROUNDS=200 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "chaos, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos::random_faults --nocapture
 	@$(MAKE) chaos-drivers LABKEEPER_BIN=$(OPTIMISED)
@@ -324,7 +326,7 @@ chaos-liveness: build ## check liveness in random scenarios with long faults: ma
 # One simulated clock device per segment, because five nodes, a browser and all clients share two cores.
 endurance: RATE = 1800
 endurance: MINUTES = 60
-endurance: setup build ## run clients and the Modbus, line, SCPI, MQTT and Python drivers under faults, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/reference/benchmarks.md
+endurance: setup build ## run clients and the Modbus, line, SCPI, MQTT and Python drivers under faults, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "endurance, $(MINUTES) minutes" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 
@@ -336,7 +338,7 @@ bench-build: ui
 	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
 
 false-takeovers: MINUTES = 60
-false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=docs/reference/benchmarks.md
+false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=benches/results.md
 	@$(STEP) "false takeovers, $(MINUTES) minutes" $(BENCH) false-takeovers --minutes $(MINUTES) $(if $(WRITE),--write $(WRITE))
 
 # The arguments of each part of cost-bench. The sizing table has its own page.
@@ -344,7 +346,7 @@ COST_costs = $(if $(WRITE),--write $(WRITE))
 COST_setpoints = --rounds 3 --seconds 1.5 $(COST_costs)
 COST_growth = $(COST_costs)
 COST_sizing = $(if $(WRITE),--write docs/guides/sizing.md)
-cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing'] [LABKEEPER_BIN=PATH] [WRITE=docs/reference/benchmarks.md]
+cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing'] [LABKEEPER_BIN=PATH] [WRITE=benches/results.md]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server ss iproute2
@@ -354,7 +356,7 @@ cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-
 # supervision with Erlang. Compares a day of history with VictoriaMetrics, InfluxDB and DuckDB, and a week with DuckDB. Also measures an
 # alarm burst, and the cost of authentication and of recording. The chaos run at the end measures takeovers under load.
 bench: PROFILE = dist
-bench: bench-build ## run all benchmarks and rewrite the results in docs/reference/benchmarks.md
+bench: bench-build ## run all benchmarks and rewrite the results in benches/results.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
 	@$(STEP) "libmodbus" scripts/setup-libmodbus.sh
@@ -363,20 +365,20 @@ bench: bench-build ## run all benchmarks and rewrite the results in docs/referen
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	@$(STEP) "NATS" scripts/setup-server.sh nats-server nats-server
 	@$(STEP) "DuckDB" scripts/setup-python.sh
-	@$(STEP) "size" $(BENCH) size --write docs/reference/benchmarks.md
-	@$(STEP) "setpoints" $(BENCH) setpoints --write docs/reference/benchmarks.md
-	@$(STEP) "failover" $(BENCH) failover --write docs/reference/benchmarks.md
-	@$(STEP) "authentication" $(BENCH) closed --write docs/reference/benchmarks.md
-	@$(STEP) "writes" $(BENCH) writes --write docs/reference/benchmarks.md
-	@$(STEP) "alarms" $(BENCH) alarms --write docs/reference/benchmarks.md
-	@$(STEP) "backup" $(BENCH) backup --write docs/reference/benchmarks.md
-	@$(STEP) "history" $(OPTIMISED)-bench history --write docs/reference/benchmarks.md
-	@$(STEP) "recording" $(BENCH) recording --write docs/reference/benchmarks.md
-	@$(STEP) "polling" $(BENCH) polling --write docs/reference/benchmarks.md
-	@$(MAKE) cost-bench ONLY='costs growth sizing' WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=$(OPTIMISED)
-	@$(STEP) "supervision" $(OPTIMISED)-bench supervision --write docs/reference/benchmarks.md
-	@$(STEP) "one day of history" $(BENCH) day --write docs/reference/benchmarks.md
-	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md
-	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=$(OPTIMISED)
-	@$(STEP) "fan-out" $(BENCH) fanout --write docs/reference/benchmarks.md
-	@$(MAKE) chaos WRITE=docs/reference/benchmarks.md
+	@$(STEP) "size" $(BENCH) size --write benches/results.md
+	@$(STEP) "setpoints" $(BENCH) setpoints --write benches/results.md
+	@$(STEP) "failover" $(BENCH) failover --write benches/results.md
+	@$(STEP) "authentication" $(BENCH) closed --write benches/results.md
+	@$(STEP) "writes" $(BENCH) writes --write benches/results.md
+	@$(STEP) "alarms" $(BENCH) alarms --write benches/results.md
+	@$(STEP) "backup" $(BENCH) backup --write benches/results.md
+	@$(STEP) "history" $(OPTIMISED)-bench history --write benches/results.md
+	@$(STEP) "recording" $(BENCH) recording --write benches/results.md
+	@$(STEP) "polling" $(BENCH) polling --write benches/results.md
+	@$(MAKE) cost-bench ONLY='costs growth sizing' WRITE=benches/results.md LABKEEPER_BIN=$(OPTIMISED)
+	@$(STEP) "supervision" $(OPTIMISED)-bench supervision --write benches/results.md
+	@$(STEP) "one day of history" $(BENCH) day --write benches/results.md
+	@$(MAKE) python-bench WRITE=benches/results.md
+	@$(MAKE) measure-bench WRITE=benches/results.md LABKEEPER_BIN=$(OPTIMISED)
+	@$(STEP) "fan-out" $(BENCH) fanout --write benches/results.md
+	@$(MAKE) chaos WRITE=benches/results.md

@@ -1,4 +1,4 @@
-"""The client benchmarks for docs/reference/benchmarks.md: `make python-bench` and `make python-faults`."""
+"""The client benchmarks for benches/results.md: `make python-bench` and `make python-faults`."""
 
 import argparse
 import compileall

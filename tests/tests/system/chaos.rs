@@ -14,7 +14,7 @@
 //! For the same reason, a lease that a debug build loses counts as a fault of its owner, and explains an unknown outcome.
 //!
 //! `make chaos ROUNDS=200` sets the number of scenarios. `LABKEEPER_SEED` reproduces the faults and their timing.
-//! `LABKEEPER_WRITE=docs/reference/benchmarks.md` writes the outage durations and the slow takeovers to that file.
+//! `LABKEEPER_WRITE=benches/results.md` writes the outage durations and the slow takeovers to that file.
 
 use anyhow::Context as _;
 use labkeeper_proto::v1::GrantCause;

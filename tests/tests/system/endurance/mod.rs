@@ -6,7 +6,7 @@
 //!   clients work during the faults ── clients pause ── checkers run ── a new value must reach every watcher ── next scenario
 //! ```
 //! `LABKEEPER_MINUTES` sets the duration. `LABKEEPER_SEED` reproduces the faults and their timing. `LABKEEPER_NODES=5` runs only that
-//! cluster size. `LABKEEPER_WRITE=docs/reference/benchmarks.md` writes the results to that file.
+//! cluster size. `LABKEEPER_WRITE=benches/results.md` writes the results to that file.
 
 #![expect(clippy::print_stdout, reason = "a test that runs for an hour must show its progress")]
 
