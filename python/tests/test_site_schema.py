@@ -76,6 +76,13 @@ def test_schema_agrees_with_site_check(schema, case, tmp_path):
         assert Draft7Validator(schema).is_valid(tomllib.loads(text)) == is_valid, text
 
 
+@pytest.mark.parametrize("text", [TAG + "rmap = 5", ALARM + 'type = "hi"\nlimit = 1\npriorty = "low"'])
+def test_a_mistake_in_a_device_gives_one_error_that_names_its_key(schema, text):
+    [error] = Draft7Validator(schema).iter_errors(tomllib.loads(text))
+    assert error.validator == "additionalProperties"
+    assert text.rpartition("\n")[2].partition(" ")[0] in error.message
+
+
 def test_a_form_can_be_built_for_each_driver(schema):
     modbus, secop = (schema["definitions"][f"device-{driver}"]["properties"] for driver in ["modbus-tcp", "secop"])
     assert "equipment_id" in secop and "equipment_id" not in modbus

@@ -23,19 +23,22 @@ pub fn site_schema() -> Value {
     for driver in DriverKind::ALL {
         let mut device = object(&keys::DEVICE.keys, &Case { driver: Some(driver), ..Case::default() }, Required::Yes);
         select(&mut device, "driver", driver.as_str());
-        devices.push(define(format!("device-{}", driver.as_str()), device));
+        let mut condition = has_keyword("driver", driver.as_str());
+        condition["not"] = json!({ "required": ["profile"] });
+        devices.push((condition, define(format!("device-{}", driver.as_str()), device)));
     }
     let profile = define("profile".to_owned(), object(&keys::DEVICE.keys, &Case::default(), Required::No));
-    devices.push(json!({ "title": "device with a profile", "allOf": [profile], "required": ["segment", "profile"] }));
+    let with_profile = json!({ "title": "device with a profile", "allOf": [profile], "required": ["segment", "profile"] });
+    devices.push((json!({ "required": ["profile"] }), with_profile));
     let alarms = AlarmKind::KEYWORDS.map(|keyword| {
         let mut alarm = object(&keys::ALARM.keys, &Case { type_name: keyword.to_owned(), ..Case::default() }, Required::Yes);
         select(&mut alarm, "type", keyword);
-        define(format!("alarm-{keyword}"), alarm)
+        (has_keyword("type", keyword), define(format!("alarm-{keyword}"), alarm))
     });
     let publish = [("publish-mqtt", false), ("publish-epics", true)]
         .map(|(name, is_epics)| define(name.to_owned(), object(&keys::PUBLISH.keys, &Case { is_epics, ..Case::default() }, Required::Yes)));
-    define("device".to_owned(), json!({ "anyOf": devices }));
-    define("alarm".to_owned(), json!({ "anyOf": alarms }));
+    define("device".to_owned(), choice(&devices));
+    define("alarm".to_owned(), choice(&alarms));
     define("publish".to_owned(), json!({ "anyOf": publish }));
     let mut schema = object(&keys::FILE.keys, &Case::default(), Required::Yes);
     schema["properties"]["profiles"]["additionalProperties"] = profile;
@@ -54,6 +57,20 @@ enum Required {
 
 fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/definitions/{name}") })
+}
+
+fn has_keyword(key: &str, keyword: &str) -> Value {
+    json!({ "required": [key], "properties": { key: { "const": keyword } } })
+}
+
+/// Checks a table against the alternative whose condition it meets, so that a validator reports only that alternative's errors.
+fn choice(alternatives: &[(Value, Value)]) -> Value {
+    let (conditions, mut schemas): (Vec<Value>, Vec<Value>) = alternatives.iter().cloned().unzip();
+    let mut rules: Vec<Value> = alternatives.iter().map(|(condition, schema)| json!({ "if": condition, "then": schema })).collect();
+    rules.push(json!({ "if": { "anyOf": conditions }, "else": { "anyOf": schemas } }));
+    // Taplo takes its completions only from `anyOf`. The empty schema keeps that list from reporting errors.
+    schemas.push(json!({}));
+    json!({ "allOf": rules, "anyOf": schemas })
 }
 
 /// Marks a table as the alternative for one value of a key.
