@@ -134,7 +134,7 @@ test('an interlock refuses a typed value, and then blocks before the user types'
   await expect(card.getByTestId('review')).toContainText('1.200 → 1.500 W (+0.3000)');
   await inject('trip', 'laser_water');
   try {
-    await expect(card.getByTestId('obstacle')).toContainText(/LAB7201 .*its requirement is not met.*Restore its required condition/s);
+    await expect(card.getByTestId('obstacle')).toContainText(/LAB7201 .*its requirement is not met: \S.*Restore its required condition/s);
     await keyboard.press('Control+Enter');
     await expect(card.getByTestId('progress')).toContainText(/Rejected.*LAB7201.*restore the required condition/s);
     await keyboard.press('Enter');

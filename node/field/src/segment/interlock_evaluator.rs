@@ -29,9 +29,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason given for a requirement that is false.
-const NOT_MET: &str = "its requirement is not met";
-
 /// Evaluates the interlocks of one segment.
 pub struct InterlockEvaluator {
     cluster: Cluster,
@@ -66,6 +63,8 @@ struct InterlockEntry {
     safe_values: Vec<(TagPath, Value)>,
     /// The parsed requirement, or the reason why it cannot be evaluated.
     require: Result<Expression, String>,
+    /// The reason given while the requirement is false.
+    not_met: String,
     max_age: Duration,
     /// `None` if the requirement cannot be evaluated.
     monitor: Option<Arc<Monitor>>,
@@ -89,7 +88,7 @@ impl InterlockEntry {
     fn handle_violation(&self, record: RecordedInterlock) {
         let mut state = self.state.lock();
         let requirement = match self.monitor.as_ref().and_then(|monitor| monitor.take_violation()) {
-            Some(Violation::False) => Requirement::Violated(NOT_MET.into()),
+            Some(Violation::False) => Requirement::Violated(self.not_met.clone()),
             Some(Violation::Undecidable(reason)) => Requirement::Indeterminate(reason),
             None => return,
         };
@@ -133,6 +132,7 @@ impl InterlockEvaluator {
                 tags: spec.tags.iter().cloned().collect(),
                 safe_values: safe_values(site, name),
                 require: Expression::condition(&spec.require, site.as_ref()).map_err(|error| error.to_string()),
+                not_met: format!("its requirement is not met: {}", Vec::from_iter(spec.require.split_whitespace()).join(" ")),
                 max_age: spec.max_age,
                 monitor: None,
                 state: Arc::new(Mutex::new(Interlock::new(spec, clock::boot()))),
@@ -308,7 +308,7 @@ impl InterlockEvaluator {
         self.await_inputs_after_time_correction();
         match evaluated.as_bool() {
             Some(true) => Requirement::Holds,
-            Some(false) => Requirement::Violated(NOT_MET.into()),
+            Some(false) => Requirement::Violated(interlock.not_met.clone()),
             None => Requirement::Indeterminate(evaluated.reason.unwrap_or_else(|| "its requirement cannot be evaluated".into())),
         }
     }
