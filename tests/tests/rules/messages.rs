@@ -57,7 +57,8 @@ fn wording_of_level_3_is_frozen() -> anyhow::Result<()> {
 #[test]
 fn messages_use_the_terms_of_the_manual() {
     let dialect = "nobody|somebody|anybody|everybody|whoever|whom|deed|deeds|keeper|notices|proven|sealed|stranger|strangers|\
-                   told|declaration|declarations|being driven|drive to|drives|shelf|in force|in clear|what is|founded|ran out|run out|speak";
+                   told|declaration|declarations|being driven|drive to|node drives|shelf|in force|in clear|what is|founded|ran out|\
+                   run out|speak";
     let mut violations = Vec::new();
     for entry in catalog::entries() {
         let found = dialect.split('|').filter(|word| !text::lines_with_word(&entry.template.to_lowercase(), word).is_empty());

@@ -120,7 +120,8 @@ fn unit_is_shared_only_within_a_segment_and_from_level_2() {
     assert_eq!(errors(&site), [""; 0], "two units behind one gateway");
     site.devices.insert(name("chiller-3"), second_device.clone());
     assert_eq!(errors(&site), [""; 0]);
-    assert_eq!(check_with(&site, UnitSharing::Exclusive, false)[0].message, "unit 1 at 10.1.0.40:502 is chiller-1 already");
+    let message = check_with(&site, UnitSharing::Exclusive, false)[0].message.to_string();
+    assert_eq!(message, "unit 1 at 10.1.0.40:502 is already used by chiller-1");
     site.segments.insert(name("hall"), SegmentSpec::default());
     site.devices.insert(name("chiller-3"), DeviceSpec { segment: name("hall"), ..second_device });
     assert_eq!(errors(&site), ["devices.chiller-3.address"]);

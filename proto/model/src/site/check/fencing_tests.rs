@@ -34,7 +34,7 @@ fn fence_needs_two_unused_holding_registers() {
         assert_eq!(errors(&site_with_device(|d| d.fencing = token(bad))), ["fence.register"], "{bad}");
     }
     let overlap = problems(&site_with_device(|d| d.fencing = token("holding:9")), Severity::Error);
-    assert_eq!(overlap, ["fence.register: holding:9 takes 9 to 10, and level takes 10 to 11"]);
+    assert_eq!(overlap, ["fence.register: holding:9 occupies 9 to 10, and level occupies 10 to 11"]);
 }
 
 #[test]
@@ -109,7 +109,8 @@ fn on_lease_loss_needs_a_safe_value_or_a_watchdog() {
     });
     assert_eq!(errors(&safe), [""; 0]);
     let stop_polling = |watchdog| site_with_device(|d| (d.on_lease_loss, d.watchdog) = (OnLeaseLoss::StopPolling, watchdog));
-    assert_eq!(problems(&stop_polling(None), Severity::Warning), ["on_lease_loss: the device has no watchdog that would notice"]);
+    let warnings = problems(&stop_polling(None), Severity::Warning);
+    assert_eq!(warnings, ["on_lease_loss: the device has no watchdog that would notice the missing requests"]);
     assert_eq!(problems(&stop_polling(Some(Duration::from_secs(10))), Severity::Warning), [""; 0]);
 }
 
