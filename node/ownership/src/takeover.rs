@@ -92,8 +92,8 @@ pub struct Takeover {
 struct Device {
     stage: Stage,
     needs_claim: bool,
-    /// The decisions whose write has no result yet.
-    writing: BTreeMap<TagPath, ReconcileOutcome>,
+    /// The decisions whose write has no result yet, each with its value.
+    writing: BTreeMap<TagPath, (ReconcileOutcome, Value)>,
     settled: Vec<(TagPath, ReconcileOutcome)>,
 }
 
@@ -169,8 +169,8 @@ impl Takeover {
             match write {
                 None => state.settled.push((tag, outcome)),
                 Some(value) => {
-                    self.events.push_back(Event::Write { device: device.clone(), tag: tag.clone(), value });
-                    state.writing.insert(tag, outcome);
+                    self.events.push_back(Event::Write { device: device.clone(), tag: tag.clone(), value: value.clone() });
+                    state.writing.insert(tag, (outcome, value));
                 }
             }
         }
@@ -181,9 +181,11 @@ impl Takeover {
     /// that was read. The setpoint is then reported as drifted, and later readings show the device's actual value.
     pub fn handle_written(&mut self, device: &Name, tag: &TagPath, is_written: bool, at: Timestamp) {
         let Some(state) = self.devices.get_mut(device) else { return };
-        let Some(outcome) = state.writing.remove(tag) else { return };
+        let Some((outcome, value)) = state.writing.remove(tag) else { return };
         let outcome = match outcome.actual() {
             Some(actual) if !is_written => ReconcileOutcome::Adopted { actual: actual.clone() },
+            // Only a safe value is written to a tag without a reading.
+            None if is_written => ReconcileOutcome::DrivenSafe { actual: value },
             _ => outcome,
         };
         state.settled.push((tag.clone(), outcome));

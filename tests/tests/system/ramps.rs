@@ -183,6 +183,25 @@ async fn takeover_writes_the_safe_value_of_an_unreadable_tag() -> anyhow::Result
 }
 
 #[tokio::test]
+async fn takeover_raises_an_alarm_until_the_readback_confirms_the_safe_value() -> anyhow::Result<()> {
+    let (mut cluster, address) = take_over_with_safe_policy(None, 30.5).await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    cluster.nodes[0].stop().await?;
+    write_directly(&address, 30.5).await?;
+    cluster.plant.fault("bank-cryo", "stuck").await?;
+    cluster.nodes[0].start().await?;
+    let client = &cluster.nodes[0].client;
+    crate::backups::wait_for_transition(client, NOT_SAFE, "RAISED").await?;
+    cluster.plant.clear_fault("bank-cryo").await?;
+    wait::until("the alarm to clear", wait::SOON, || async {
+        ensure!(!alarms::alarm(client, NOT_SAFE).await?.active);
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn takeover_ramp_to_the_safe_value_survives_refusals_with_an_alarm() -> anyhow::Result<()> {
     let (cluster, _) = take_over_with_safe_policy(Some(0.01), 30.5).await?;
     let client = &cluster.nodes[0].client;

@@ -1,24 +1,23 @@
-//! Writes the value that a takeover policy requires, when one immediate write cannot do it. The tag has a ramp rate, an interlock has no
-//! verdict yet, or the write of a safe value has failed.
+//! Writes the value that a takeover policy requires, at once or with the tag's ramp.
 //!
-//! The write has no command, so neither a client nor the device's commands wait for it. A newer setpoint for the tag ends it immediately.
-//! A safe value is tried again until it is written, and raises `not-safe` meanwhile. A reassertion ends at its first failure.
+//! The write has no command, so no client waits for it. A newer setpoint for the tag ends it, unless that setpoint fails.
+//! A safe value is tried again until it is confirmed, and raises `not-safe` meanwhile. A reassertion ends at its first failure.
 
 use super::position_tag;
 use super::runner::sleep_unless_zero;
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_host::clock;
-use labkeeper_model::site::Takeover;
-use labkeeper_model::{LogIndex, Name, Quality, Revision, TagPath, UncertainReason, Value};
+use labkeeper_model::site::{Takeover, Verify};
+use labkeeper_model::{CommandId, CommandState, LogIndex, Name, Quality, Revision, TagPath, UncertainReason, Value};
 use labkeeper_ownership::job::current_value;
 use labkeeper_ownership::ramp::{Ramp, RampProfile, as_value};
 use labkeeper_ownership::safe_check::SafeCheck;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a waiting write checks for a verdict. Interlocks are evaluated at the same interval.
-const VERDICT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a waiting write checks for a verdict or a setpoint's outcome. Interlocks are evaluated at the same interval.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two attempts to write a safe value. An interlock repeats its safe value at the same interval.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -29,13 +28,14 @@ pub struct PolicyWrite {
     pub device: Name,
     name: Name,
     pub tag: TagPath,
-    target: Value,
+    pub target: Value,
     /// Whether the target is the tag's safe value.
     pub is_safe_value: bool,
     /// `None` for a single write.
     ramp: Option<RampSettings>,
-    /// The revision of the tag's setpoint at the takeover.
+    /// The revision and the command of the setpoint that the policy acts on.
     revision: Revision,
+    command: CommandId,
     /// The last applied log entry at the takeover.
     began: LogIndex,
 }
@@ -56,6 +56,7 @@ impl PolicyWrite {
         let target = spec.accept(&target).unwrap_or(target);
         let verification = spec.verification(&name, &target);
         let ramp = RampProfile::of(device_spec, spec, None).zip(position_tag(name.clone(), spec, verification.as_ref()));
+        let (revision, command, _) = current_setpoint(segment, tag)?;
         Some(Self {
             segment: Arc::clone(segment),
             handle: segment.bus_of(device)?.clone(),
@@ -65,7 +66,8 @@ impl PolicyWrite {
             target,
             is_safe_value: spec.takeover == Takeover::Safe,
             ramp: ramp.map(|(profile, position)| RampSettings { profile, position }),
-            revision: revision(segment, tag)?,
+            revision,
+            command,
             began: segment.context.cluster.read(labkeeper_machine::Machine::applied),
         })
     }
@@ -76,23 +78,62 @@ impl PolicyWrite {
         self.ramp.is_none() && !is_undecided(&self.segment, &self.tag, &self.target)
     }
 
-    /// Writes or ramps until the target is reached.
+    /// Writes or ramps until the target is reached, and a safe value is confirmed. `is_written` skips the first write.
     ///
     /// # Errors
     /// Returns the reason for an early end: a handover, a newer setpoint, or a failure of a reassertion.
-    pub async fn run(&self) -> Result<(), String> {
+    pub async fn run(&mut self, is_written: bool) -> Result<(), String> {
+        let mut result = if is_written { Ok(()) } else { self.attempt().await };
+        if !self.is_safe_value {
+            return result;
+        }
         let mut check = SafeCheck::default();
-        while let Err(error) = self.attempt().await {
-            if !self.is_safe_value {
-                return Err(error);
+        loop {
+            if result.is_ok() {
+                result = self.confirm().await;
             }
-            self.check_not_stopping()?;
-            self.write_condition(self.target.clone())()?;
+            let Err(error) = result else { return Ok(()) };
+            self.await_newer_setpoint().await?;
             let doubt = format!("its takeover policy has not reached the safe value: {error}");
             self.segment.policy_doubts.lock().insert(self.tag.clone(), check.handle(Some(doubt), clock::boot()));
             sleep_unless_zero(RETRY_INTERVAL).await;
+            result = self.attempt().await;
         }
-        Ok(())
+    }
+
+    /// Waits until the readback shows the target, for as long as a setpoint would.
+    async fn confirm(&self) -> Result<(), String> {
+        let Some(verify) = self.verification(&self.target) else { return Ok(()) };
+        let until = clock::boot().saturating_add(verify.timeout);
+        loop {
+            let reading = self.read(&verify.readback).await;
+            if reading.as_ref().is_ok_and(|value| value.within(&self.target, verify.tolerance)) {
+                return Ok(());
+            }
+            self.check_not_stopping()?;
+            self.write_condition(self.target.clone())()?;
+            if clock::boot() >= until {
+                return Err(reading.err().unwrap_or_else(|| "its readback has another value".into()));
+            }
+            sleep_unless_zero(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Waits for the outcome of a newer setpoint, if there is one. A failed setpoint leaves the output unchanged, so the policy goes on.
+    async fn await_newer_setpoint(&mut self) -> Result<(), String> {
+        loop {
+            self.check_not_stopping()?;
+            let newer = current_setpoint(&self.segment, &self.tag).filter(|(_, command, _)| *command != self.command);
+            match newer {
+                Some((revision, command, CommandState::Failed | CommandState::Expired)) => {
+                    (self.revision, self.command) = (revision, command)
+                }
+                Some((.., CommandState::Committed)) => sleep_unless_zero(CHECK_INTERVAL).await,
+                // A ramp stays in this state until it arrives, and raises its own alarm if it fails.
+                Some((.., CommandState::Dispatched)) if self.ramp.is_none() => sleep_unless_zero(CHECK_INTERVAL).await,
+                _ => return self.write_condition(self.target.clone())(),
+            }
+        }
     }
 
     /// Makes one attempt to reach the target.
@@ -114,7 +155,8 @@ impl PolicyWrite {
                 // The device may have restarted, so no step follows without a reading.
                 let position = self.read_position(settings).await?;
                 interruptions = self.handle.interruptions(&self.device);
-                if (position - ramp.written()).abs() > self.tolerance_at(position) {
+                let tolerance = self.verification(&Value::F64(position)).map_or(0.0, |verify| verify.tolerance);
+                if (position - ramp.written()).abs() > tolerance {
                     ramp = Ramp::new(position, target, settings.profile, last_step);
                 }
             }
@@ -126,17 +168,20 @@ impl PolicyWrite {
         Ok(())
     }
 
-    fn tolerance_at(&self, position: f64) -> f64 {
-        let verification = self.segment.site.tag(&self.tag).and_then(|(_, spec)| spec.verification(&self.name, &Value::F64(position)));
-        verification.map_or(0.0, |verify| verify.tolerance)
+    fn verification(&self, value: &Value) -> Option<Verify> {
+        self.segment.site.tag(&self.tag)?.1.verification(&self.name, value)
     }
 
     async fn read_position(&self, settings: &RampSettings) -> Result<f64, String> {
-        let sample = self.handle.read_back(&self.device, &settings.position).await.0.map_err(|error| error.to_string())?;
+        self.read(&settings.position).await?.as_f64().ok_or_else(|| format!("{} is not a number", settings.position))
+    }
+
+    async fn read(&self, name: &Name) -> Result<Value, String> {
+        let sample = self.handle.read_back(&self.device, name).await.0.map_err(|error| error.to_string())?;
         // A stopped PLC applies its outputs when it runs again, so they must still be made safe.
         let is_stopped = self.is_safe_value && sample.quality == Quality::Uncertain(UncertainReason::Source);
         let value = if is_stopped { sample.value.as_ref() } else { current_value(&sample) };
-        value.and_then(Value::as_f64).ok_or_else(|| format!("a ramp needs a reading, and {} is {}", settings.position, sample.quality))
+        value.cloned().ok_or_else(|| format!("{name} is {}", sample.quality))
     }
 
     /// Writes one value. Like a command, it waits while an interlock has no verdict, which ends within the interlock's `max_age`.
@@ -149,7 +194,7 @@ impl PolicyWrite {
                     return result.map(drop).map_err(|error| error.to_string());
                 }
             }
-            sleep_unless_zero(VERDICT_CHECK_INTERVAL).await;
+            sleep_unless_zero(CHECK_INTERVAL).await;
         }
     }
 
@@ -165,7 +210,8 @@ impl PolicyWrite {
             if let Some((_, reason)) = segment.overrides.refusal(&tag, &value, began) {
                 return Err(reason);
             }
-            if revision(&segment, &tag) == Some(start_revision) { Ok(()) } else { Err("there is a newer setpoint".into()) }
+            let is_current = current_setpoint(&segment, &tag).is_some_and(|(revision, ..)| revision == start_revision);
+            if is_current { Ok(()) } else { Err("there is a newer setpoint".into()) }
         }
     }
 }
@@ -180,6 +226,6 @@ fn is_undecided(segment: &Segment, tag: &TagPath, value: &Value) -> bool {
     segment.interlocks.check_write(tag, value).is_some_and(|blocked| !blocked.is_known)
 }
 
-fn revision(segment: &Segment, tag: &TagPath) -> Option<Revision> {
-    segment.context.cluster.read(|machine| machine.setpoint(tag).map(|setpoint| setpoint.revision))
+fn current_setpoint(segment: &Segment, tag: &TagPath) -> Option<(Revision, CommandId, CommandState)> {
+    segment.context.cluster.read(|machine| machine.setpoint(tag).map(|setpoint| (setpoint.revision, setpoint.command_id, setpoint.state)))
 }

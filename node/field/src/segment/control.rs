@@ -265,7 +265,7 @@ impl Control {
         };
         if !policy.is_immediate() {
             self.takeover.handle_written(device, tag, true, clock::now());
-            return self.continue_policy(policy, false);
+            return self.continue_policy(policy, None);
         }
         let job = self.segment.register_job(device);
         self.writes.spawn(async move {
@@ -278,25 +278,26 @@ impl Control {
     fn handle_write_result(&mut self, written: Option<(PolicyWrite, bool)>) {
         let Some((policy, is_written)) = written else { return };
         self.takeover.handle_written(&policy.device, &policy.tag, is_written, clock::now());
-        if !is_written && policy.is_safe_value {
-            self.continue_policy(policy, true);
+        if policy.is_safe_value {
+            self.continue_policy(policy, Some(is_written));
         }
     }
 
-    /// Runs a policy's write beside the device's commands. Its result is reported if the takeover has reported the other one.
-    fn continue_policy(&mut self, policy: PolicyWrite, is_reported_as_failed: bool) {
+    /// Runs a policy beside the device's commands. `is_written` is the result of its immediate write, if it had one. The final result is
+    /// reported if the takeover has reported another one.
+    fn continue_policy(&mut self, mut policy: PolicyWrite, is_written: Option<bool>) {
         let segment = Arc::clone(&self.segment);
         let job = segment.register_job(&policy.device);
         self.long_writes.spawn(async move {
             let _job = job;
-            let reading = || segment.readings(&policy.device).remove(policy.tag.tag())?.value;
-            let before = reading();
-            let outcome = match (policy.run().await, before) {
-                (Ok(()), Some(actual)) if is_reported_as_failed => ReconcileOutcome::DrivenSafe { actual },
+            let reading = |policy: &PolicyWrite| segment.readings(&policy.device).remove(policy.tag.tag())?.value;
+            let actual = reading(&policy).unwrap_or_else(|| policy.target.clone());
+            let outcome = match (policy.run(is_written == Some(true)).await, is_written) {
+                (Ok(()), Some(false)) => ReconcileOutcome::DrivenSafe { actual },
                 // A device that has restarted is reconciled again.
-                (Err(error), _) if !is_reported_as_failed && segment.current().continues(&segment, &policy.device) => {
+                (Err(error), None) if segment.current().continues(&segment, &policy.device) => {
                     tracing::warn!(tag = %policy.tag, %error, "a takeover ramp ended before reaching its target");
-                    reading().map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual })
+                    reading(&policy).map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual })
                 }
                 _ => return,
             };
