@@ -288,7 +288,7 @@ messages! {
     interlock_condition_true() "what it requires holds";
     interlock_not_evaluated() "its owner has not evaluated it yet";
     except_to(safe) ", except to {safe}";
-    interlock_blocks(stage, name, tag, exception, reason) "the {stage} interlock {name} blocks writes to {tag}{exception}: {reason}";
+    interlock_blocks(stage, name, tag, exception, reason) "the interlock {name} ({stage} stage) blocks writes to {tag}{exception}: {reason}";
     interlock_healthy() "healthy";
 
     // lib
