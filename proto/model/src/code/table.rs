@@ -140,7 +140,7 @@ error_codes! {
         "Nothing to do, unless this setpoint is still needed.";
     WriteFailed = 3011, "write_failed",
         "The value could not be written to the device.",
-        "See the message for the device's response; check the device.";
+        "See the message for the device's own words; check the device.";
     VerifyFailed = 3012, "verify_failed",
         "The device accepted the value, but the reading did not follow in time.",
         "Compare the setpoint with the reading; check the device, the tolerance and the timeout.";
