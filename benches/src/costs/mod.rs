@@ -1,7 +1,9 @@
-//! Measures the costs that a rate does not show: log entries, stalls, CPU time, allocations and memory. The jobs use only the public API
-//! of version 0.3, so they can also measure that version. `docs/reference/benchmarks.md` describes each job.
+//! Measures the costs that a rate does not show: log entries, stalls, the lag of copies, CPU time, allocations and memory. The jobs use
+//! only the public API of version 0.3, so they can also measure that version. `docs/reference/benchmarks.md` describes each job.
 
 mod allocations;
+mod distant;
+mod lag;
 mod memory;
 mod requests;
 mod snapshot;
@@ -37,6 +39,7 @@ pub(crate) struct CostsArgs {
 enum Job {
     Entries,
     Stalls,
+    Lag,
     Ramps,
     Reads,
     Allocations,
@@ -51,6 +54,7 @@ impl Job {
         match self {
             Self::Entries => requests::entries(dir).await,
             Self::Stalls => stalls::measure(dir).await,
+            Self::Lag => lag::measure(dir).await,
             Self::Ramps => requests::beside_ramps(dir).await,
             Self::Reads => requests::named_reads(dir).await,
             Self::Allocations => allocations::measure(dir).await,
