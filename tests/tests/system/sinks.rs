@@ -2,6 +2,7 @@
 //! sink works over TLS, with the tables and permissions that the manual lists.
 
 use anyhow::ensure;
+use labkeeper_proto::v1;
 use labkeeper_tests::chaos::outage::set_and_verify_each;
 use labkeeper_tests::harness::history::{now_ms, wait_for_agreement};
 use labkeeper_tests::harness::{cli, wait};
@@ -30,15 +31,21 @@ async fn wait_for_database_to_match(database: &Postgres, cluster: &Cluster, from
     .await
 }
 
-#[tokio::test]
-async fn database_matches_history_despite_failover_and_database_outage() -> anyhow::Result<()> {
-    let mut database = Postgres::start().await?;
+/// Returns three nodes with a sink for the segment `cryo`, and their password file.
+fn setup_with_sink(database: &Postgres) -> anyhow::Result<(Setup, tempfile::NamedTempFile)> {
     let passwords = tempfile::NamedTempFile::new()?;
     std::fs::write(passwords.path(), format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")))?;
     std::fs::set_permissions(passwords.path(), Permissions::from_mode(0o600))?;
     let sink = format!("[sinks.archive]\npostgres = \"{}\"\ntags = [\"cryo/**\"]\n", database.url());
     let setup = Setup::new(3, Lab::for_nodes(3)?.text(&sink));
-    let mut cluster = setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())).start().await?;
+    Ok((setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())), passwords))
+}
+
+#[tokio::test]
+async fn database_matches_history_despite_failover_and_database_outage() -> anyhow::Result<()> {
+    let mut database = Postgres::start().await?;
+    let (setup, _passwords) = setup_with_sink(&database)?;
+    let mut cluster = setup.start().await?;
     let from = now_ms()? - 60_000;
     set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
     wait_for_database_to_match(&database, &cluster, from, 3.0).await?;
@@ -75,6 +82,49 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
         database.query("select 1 from labkeeper_samples where tag not like 'cryo/%'")?.is_empty(),
         "the database has tags that were not selected"
     );
+    cluster.finish()
+}
+
+/// Waits until the first node leads, and only the given node runs the sink.
+async fn wait_for_sink_node(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+    wait::until(&format!("only {name} to run the sink"), 2 * wait::SOON, || async {
+        if !cluster.is_leader(0).await {
+            cluster.nodes[0].client.cluster().transfer_leader(v1::TransferLeaderRequest { node: "lab-a".to_owned() }).await?;
+        }
+        for node in cluster.nodes.iter().filter(|node| node.is_running()) {
+            let runs_sink = node.client.get("/metrics").await?.1.contains("{sink=\"archive\"}");
+            ensure!(runs_sink == (node.name == name), "{} runs it: {runs_sink}", node.name);
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn sink_moves_between_the_nodes_that_keep_all_history() -> anyhow::Result<()> {
+    let database = Postgres::start().await?;
+    let (setup, _passwords) = setup_with_sink(&database)?;
+    let mut cluster = setup.with_long_lease().uninitialised().await?;
+    let leader = &mut cluster.nodes[0];
+    leader.stop().await?;
+    std::fs::write(leader.config(), std::fs::read_to_string(leader.config())? + "\n[history]\nsegments = \"own\"\n")?;
+    leader.start().await?;
+    cluster.initialize().await?;
+    cluster.apply().await?;
+    let from = now_ms()? - 60_000;
+    set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
+    wait_for_sink_node(&cluster, "lab-b").await?;
+    wait_for_database_to_match(&database, &cluster, from, 3.0).await?;
+
+    cluster.nodes[1].kill9()?;
+    set_and_verify_each(&cluster.clients_except(1), TAG, 4..7).await?;
+    wait_for_sink_node(&cluster, "lab-c").await?;
+    wait_for_database_to_match(&database, &cluster, from, 6.0).await?;
+
+    cluster.nodes[1].start().await?;
+    wait_for_sink_node(&cluster, "lab-b").await?;
+    set_and_verify_each(&cluster.clients(), TAG, 7..10).await?;
+    wait_for_database_to_match(&database, &cluster, from, 9.0).await?;
     cluster.finish()
 }
 

@@ -6,7 +6,7 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_tests::harness::history::{now_ms, query, query_tags, random_samples, wait_for_agreement};
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Lab, Setup};
+use labkeeper_tests::{Lab, Node, Setup};
 use std::collections::BTreeSet;
 
 #[tokio::test]
@@ -62,6 +62,49 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
     cluster.nodes[0].kill9()?;
     // Only the copy still has the first value, because the device has the second.
     wait_for_agreement(&cluster, TAG, from, |history| history.samples.iter().any(|sample| sample.value == Some(1.0))).await?;
+    cluster.finish()
+}
+
+/// Returns whether a node's own copy has a value of the tag.
+async fn has_stored(node: &Node, from_unix_ms: i64, value: f64) -> anyhow::Result<bool> {
+    let request = v1::QueryHistoryRequest { selectors: vec![TAG.to_owned()], from_unix_ms, passed_on: true, ..Default::default() };
+    Ok(query(&node.client, request).await?.values().flat_map(|history| &history.samples).any(|sample| sample.value == Some(value)))
+}
+
+async fn wait_until_stored(node: &Node, from_unix_ms: i64, value: f64) -> anyhow::Result<()> {
+    wait::until(&format!("{} to store the value {value}", node.name), 2 * wait::SOON, || async {
+        ensure!(has_stored(node, from_unix_ms, value).await?, "it has not");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn copy_of_a_silent_node_is_made_again_with_its_earlier_samples() -> anyhow::Result<()> {
+    let from = now_ms()?;
+    let lab = Lab::empty().segment("cryo", "lab-a").bank("cryo", "bank-cryo")?;
+    let history = "\n[history]\nsegments = \"own\"\ncopies = 2\n";
+    let mut cluster = Setup::new(3, lab).with_clocks().with_long_lease().with_node_toml(history).start().await?;
+    set_values(&cluster.clients(), 1..2).await?;
+    let (copy, spare) = wait::until("exactly one other node to store the value", wait::SOON, || async {
+        let (second, third) = (has_stored(&cluster.nodes[1], from, 1.0).await?, has_stored(&cluster.nodes[2], from, 1.0).await?);
+        ensure!(second != third, "lab-b: {second}, lab-c: {third}");
+        Ok(if second { (1, 2) } else { (2, 1) })
+    })
+    .await?;
+
+    cluster.nodes[copy].kill9()?;
+    let survivors = cluster.clients_except(copy);
+    set_values(&survivors, 2..3).await?;
+    wait_until_stored(&cluster.nodes[0], from, 2.0).await?;
+    ensure!(!has_stored(&cluster.nodes[spare], from, 1.0).await?, "a short silence must move no copy");
+
+    // Ten minutes pass in three seconds. Only this node's clock counts, because each node decides for itself.
+    cluster.nodes[spare].clock()?.set_rate(200.0)?;
+    wait_until_stored(&cluster.nodes[spare], from, 1.0).await?;
+    cluster.nodes[spare].clock()?.set_rate(1.0)?;
+    set_values(&survivors, 3..4).await?;
+    wait_until_stored(&cluster.nodes[spare], from, 3.0).await?;
     cluster.finish()
 }
 
