@@ -214,6 +214,20 @@ fn differs(recorded: &Reading, current: &Reading, deadband: f64) -> bool {
 mod tests {
     use super::*;
 
+    #[test]
+    fn only_a_row_that_is_neither_a_change_nor_due_is_held_back() {
+        let config = Recording { every: Duration::from_secs(60), deadband: 0.5 };
+        let row = |second: i64, value, quality| (second * 1_000, StoredValue::new(Some(&Value::F64(value)), quality));
+        let is_held = |second, value, quality, at_second: i64| {
+            is_held_back(&config, Duration::from_secs(7), &row(0, 20.0, Quality::Good), &row(second, value, quality), at_second * 1_000)
+        };
+        assert!(is_held(56, 20.4, Quality::Good, 59));
+        assert!(!is_held(56, 20.4, Quality::Good, 61), "it was overdue");
+        assert!(!is_held(56, 20.6, Quality::Good, 59), "the value has changed");
+        assert!(!is_held(56, 20.0, Quality::Uncertain(UncertainReason::Stale), 59), "the quality has changed");
+        assert!(!is_held(63, 20.0, Quality::Good, 63), "it was due");
+    }
+
     const SECOND: u64 = 1_000_000_000;
     const POLL: Duration = Duration::from_secs(1);
 

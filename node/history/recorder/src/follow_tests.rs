@@ -1,6 +1,7 @@
 use super::*;
-use crate::fixture::{TestNode, offer, offer_from_block, record_seconds, stream};
+use crate::fixture::{TestNode, at, offer, offer_from_block, record_seconds, site, stream};
 use labkeeper_disk::simulated::SimulatedDisk;
+use labkeeper_model::{Quality, Sample, TagPath, Value};
 
 const DAY: u64 = 86_400;
 
@@ -149,5 +150,53 @@ fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
             positions.extend(batch.positions);
         }
         assert_eq!(seconds, (last + 1..605).collect::<Vec<_>>());
+    }
+}
+
+/// Consumes all available batches, as a client does. Returns the seconds of the level's samples.
+fn resume(node: &TestNode, (mut positions, mut position_ms): (Positions, Option<i64>)) -> Vec<i64> {
+    let mut seconds = vec![];
+    while let Some(batch) = node.recorder.next_batches(&positions).expect("readable").pop() {
+        let consume = |_: SeriesInfo<'_>, samples: Vec<TimedValue>| {
+            seconds.extend(samples.iter().map(|(time, _)| time / 1_000));
+            Ok(())
+        };
+        node.recorder.read_unsent(&batch, position_ms, &site(), |tag| tag.ends_with("level"), consume).expect("readable");
+        position_ms = Some(batch.until_ms);
+        positions.extend(batch.positions);
+    }
+    seconds
+}
+
+#[test]
+fn consumer_that_resumes_from_a_file_receives_the_row_before_a_step_exactly_once() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    let recording = node.record(7, 589);
+    let supply = recording.input(&TagPath::parse("cryo/bank/supply").expect("a tag")).expect("an input").clone();
+    let mut consumers = vec![];
+    for second in 590..1_200_u32 {
+        // The level steps every four seconds. The other tag adds a record to every round.
+        offer(&recording, second.into(), f64::from(second / 4));
+        let (moment, time) = at(second.into());
+        supply.offer(&Sample { time, value: Some(Value::F64(second.into())), quality: Quality::Good }, moment);
+        node.round(u64::from(second) + 1);
+        // A new chunk starts at 1,189 s, while the level is unchanged.
+        if second >= 1_180 {
+            consumers.push((resume(&node, Default::default()), node.recorder.end_positions()[&stream(7)]));
+        }
+    }
+    let all = resume(&node, Default::default());
+    assert!(all.ends_with(&[1_187, 1_188, 1_191, 1_192, 1_195, 1_196]), "{all:?}");
+    drop(recording);
+    node.round(1_201);
+    let _successor = node.record(8, DAY);
+    node.round(DAY + 1);
+    node.compact(&disk, DAY + 4_000).expect("disk space");
+    node.recorder.head.write().evict(0);
+    for (received, (next, position_ms)) in consumers {
+        let mut rest = resume(&node, (Positions::from([(stream(7), next)]), Some(position_ms)));
+        rest.retain(|second| *second < 1_200);
+        assert_eq!(rest, all[received.len()..], "from {position_ms} ms");
     }
 }
