@@ -93,6 +93,18 @@ def test_large_file_is_yielded_in_small_batches_that_resume_at_a_node_with_other
     assert all(sample.value == round(sample.time.timestamp() * 1e3) for sample in received)
 
 
+@pytest.mark.parametrize("ends", [(), (2_000,)])
+def test_late_sample_in_a_later_record_is_not_taken_for_a_yielded_one(ends):
+    stored = batches(records(8_000), 2)[1].position
+    messages = [position(0)]
+    for start, end in pairwise((0, *ends, 9_000)):
+        late = [timed("cryo/a/late", [4_000])] if end == 9_000 else []
+        messages += [timed("cryo/a/b", range(start, end)), timed(TAG, range(start, end)), *late, position(end)]
+    received = [sample for batch in read_until(FakeSite(NO_GAPS, messages), stored, 9_000) for sample in batch]
+    assert [sample.value for sample in received if sample.tag == "cryo/a/late"] == [4_000]
+    assert {sample.value for sample in received if sample.tag == TAG} >= set(range(5_000, 9_000))
+
+
 @pytest.mark.parametrize(("end", "expected"), [(8_000, 6_000), (9_000, 18_000)])
 def test_partly_yielded_import_is_repeated_only_if_it_was_merged_with_further_records(end, expected):
     stored = batches(records(8_000, segment="cryo+imported"), 2)[1].position
@@ -159,7 +171,7 @@ def test_damaged_position_is_refused_or_still_usable():
             refused += "is not a position" in str(error)
         else:
             parsed.advanced(position(6).positions, []).unchecked()
-            parsed.yielded_until(position(6, epoch=2).positions)
+            parsed.yielded_until(position(6, epoch=2).positions, [])
     assert refused > 1_000
     with pytest.raises(ValueError, match="from the site theirs"):
         batches(FakeSite(), 1, str(Position("theirs")))

@@ -19,7 +19,7 @@ from . import _wire
 from ._core import BACKOFF_S, Call, Emit, OpenStream, Plan, Sleep, read_stream
 from ._hints import warn_of_unmatched_globs
 from ._session import Session
-from ._split import split
+from ._split import count_until, split
 from ._tags import Tags, selectors
 from ._time import from_ms
 from ._web import Refusal, TransportError
@@ -103,6 +103,9 @@ def _typed(kind: str, number: float, text: str | None) -> Value | None:
     return int(number) if is_integer and number.is_integer() else number
 
 
+_Ends = tuple[tuple[str, int, int], ...]
+
+
 @dataclass(frozen=True)
 class Position:
     """The progress of a follower. Users store its text, so later versions must keep parsing this format."""
@@ -113,12 +116,14 @@ class Position:
     # For each segment: the epoch and the time up to which the gaps were reported.
     checked: dict[str, tuple[int, int]] = field(default_factory=dict)
     # For partly yielded records: the segment, epoch and next record of their streams, and the time up to which they were yielded.
-    partial: dict[tuple[tuple[str, int, int], ...], int] = field(default_factory=dict)
+    partial: dict[_Ends, int] = field(default_factory=dict)
+    # For the same records: the number of their samples up to that time. Positions of version 0.3 lack it.
+    counts: dict[_Ends, int] = field(default_factory=dict)
 
     def __str__(self) -> str:
         streams = [[*stream, *end] for stream, end in self.streams.items()]
         checked = [[segment, *end] for segment, end in self.checked.items()]
-        partial = {"partial": list(self.partial.items())} if self.partial else {}
+        partial = {"partial": list(self.partial.items()), "counts": list(self.counts.items())} if self.partial else {}
         return json.dumps({"site": self.site, "streams": streams, "checked": checked, **partial}, separators=(",", ":"))
 
     @staticmethod
@@ -127,12 +132,15 @@ class Position:
             fields = json.loads(text)
             streams = {(segment, epoch): (record, until_ms) for segment, epoch, record, until_ms in fields["streams"]}
             checked = {segment: (epoch, until_ms) for segment, epoch, until_ms in fields["checked"]}
-            partial = {tuple((name, epoch, record) for name, epoch, record in ends): ms for ends, ms in fields.get("partial", [])}
-            position = Position(fields["site"], streams, checked, partial)
+            partial, counts = (
+                {tuple((name, epoch, record) for name, epoch, record in ends): number for ends, number in fields.get(key, [])}
+                for key in ("partial", "counts")
+            )
+            position = Position(fields["site"], streams, checked, partial, counts)
             for segment, *numbers in (
                 *fields["streams"],
                 *fields["checked"],
-                *((*end, ms) for ends, ms in partial.items() for end in ends),
+                *((*end, number) for ends, number in (*partial.items(), *counts.items()) for end in ends),
             ):
                 if not isinstance(segment, str) or not all(type(number) is int and -(2**63) <= number < 2**64 for number in numbers):
                     raise TypeError
@@ -168,22 +176,31 @@ class Position:
             for ends, until_ms in self.partial.items()
             if any(after.streams.get((segment, epoch), (0, 0))[0] < record for segment, epoch, record in ends)
         }
-        return replace(after, checked=checked, partial=partial)
+        counts = {ends: count for ends, count in self.counts.items() if ends in partial}
+        for ends in counts.keys() & self._partial_of(positions):
+            counts[ends] -= count_until(runs, partial[ends])
+        return replace(after, checked=checked, partial=partial, counts=counts)
 
-    def partly_advanced(self, positions: Sequence[Message], until_ms: int) -> Position:
-        """Returns the position after those samples before `positions` that are not later than `until_ms`."""
-        return replace(self, partial=self.partial | {tuple((at.segment, at.epoch, at.next) for at in positions): until_ms})
+    def partly_advanced(self, positions: Sequence[Message], until_ms: int, count: int) -> Position:
+        """Returns the position after the `count` samples before `positions` that are not later than `until_ms`."""
+        ends = tuple((at.segment, at.epoch, at.next) for at in positions)
+        return replace(self, partial=self.partial | {ends: until_ms}, counts=self.counts | {ends: count})
 
-    def yielded_until(self, positions: Sequence[Message]) -> int | None:
+    def yielded_until(self, positions: Sequence[Message], runs: Sequence[Message]) -> int | None:
         """Returns the time up to which the samples before `positions` were already yielded, if any were."""
 
+        def has_late_samples(ends: _Ends) -> bool:
+            # Further records can have samples from before that time. Only their number shows it, so samples are repeated instead of lost.
+            return ends in self.counts and count_until(runs, self.partial[ends]) > self.counts[ends]
+
+        return max((self.partial[ends] for ends in self._partial_of(positions) if not has_late_samples(ends)), default=None)
+
+    def _partial_of(self, positions: Sequence[Message]) -> list[_Ends]:
         def covers(at: Message, segment: str, epoch: int, record: int) -> bool:
             # Further imported records can have any timestamp. If a node sends them together, samples are repeated instead of lost.
             return (at.segment, at.epoch) == (segment, epoch) and (at.next <= record or not segment.endswith(_IMPORTED))
 
-        return max(
-            (ms for ends, ms in self.partial.items() if all(any(covers(at, *end) for end in ends) for at in positions)), default=None
-        )
+        return [ends for ends in self.partial if all(any(covers(at, *end) for end in ends) for at in positions)]
 
     def unchecked(self) -> dict[str, tuple[int, int]]:
         """Returns the period of each segment whose gaps must be queried. It is empty if no query is due."""
@@ -244,11 +261,11 @@ def follow(session: Session, tags: Tags, position: str | bytes | None = None, *,
                         if periods := after.unchecked():
                             gaps = yield from _gaps(endpoint, globs, periods, GAPS_TIMEOUT_S * 2**failures)
                             after = replace(after, checked=after.checked | after.ends())
-                        for part, until_ms in split(runs, at.yielded_until(message.positions)):
-                            if until_ms is None:
+                        for part, progress in split(runs, at.yielded_until(message.positions, runs)):
+                            if progress is None:
                                 yield Emit(Batch(part + gaps, str(after)))
                             else:
-                                yield Emit(Batch(part, str(at.partly_advanced(message.positions, until_ms))))
+                                yield Emit(Batch(part, str(at.partly_advanced(message.positions, *progress))))
                         at, runs, failures = after, [], 0
                 if not (messages := (yield from _next_messages(session, endpoint))):
                     break

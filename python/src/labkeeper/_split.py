@@ -43,8 +43,15 @@ class _SortedRun:
         )
 
 
-def split(runs: Sequence[Message], after_ms: int | None) -> Iterator[tuple[list[Message], int | None]]:
-    """Yields the samples after `after_ms` in parts. Each part has the time up to which it is complete, which is None for the last part."""
+def count_until(runs: Sequence[Message], until_ms: int) -> int:
+    return sum(time <= until_ms for run in runs for time in array("q", run.time_ms))
+
+
+def split(runs: Sequence[Message], after_ms: int | None) -> Iterator[tuple[list[Message], tuple[int, int] | None]]:
+    """Yields the samples after `after_ms` in parts.
+
+    Each part but the last has the time up to which it is complete, and the number of all samples up to that time.
+    """
     if after_ms is None and sum(len(run.quality) for run in runs) <= BATCH_SAMPLES:
         yield list(runs), None
         return
@@ -58,5 +65,5 @@ def split(runs: Sequence[Message], after_ms: int | None) -> Iterator[tuple[list[
     times = heapq.merge(*[islice(run.times, run.start, None) for run in sorted_runs])
     for until_ms in islice(times, BATCH_SAMPLES - 1, None, BATCH_SAMPLES):
         if part := take(until_ms):
-            yield part, until_ms
+            yield part, (until_ms, sum(run.start for run in sorted_runs))
     yield take(2**63), None
