@@ -1,6 +1,6 @@
 //! Omits the samples that a consumer already has, when it continues a chunk from a file. A file does not show which record a row came from.
 //!
-//! The consumer has the rows up to the time of its position, except the last one if the recording filter still held that back.
+//! The consumer has the rows before the time of its position, except the last one if the recording filter still held that back.
 
 use super::{BatchSource, FollowBatch, SeriesInfo, TimedValue, samples_of};
 use crate::recorder::Recorder;
@@ -42,7 +42,9 @@ impl Recorder {
         self.read_batch(batch, is_wanted, |info, mut samples| {
             let name = info.tag.split_once('/').map_or(info.tag, |(_, name)| name);
             let block_end_ms = chunk.block_ends.last_before(name, *next);
-            let mut sent = samples.partition_point(|(time_ms, _)| *time_ms <= block_end_ms.unwrap_or(position_ms));
+            // A sample from the position's own millisecond may have arrived after that round, so it is repeated instead of lost.
+            let sent_until_ms = block_end_ms.unwrap_or(position_ms.saturating_sub(1));
+            let mut sent = samples.partition_point(|(time_ms, _)| *time_ms <= sent_until_ms);
             if block_end_ms.is_none()
                 && let Some((row, rows_before)) = samples[..sent].split_last()
                 && let Some((config, poll)) = recording_of(site, info.tag)
