@@ -71,8 +71,9 @@ async fn has_stored(node: &Node, from_unix_ms: i64, value: f64) -> anyhow::Resul
     Ok(query(&node.client, request).await?.values().flat_map(|history| &history.samples).any(|sample| sample.value == Some(value)))
 }
 
+/// The timeout includes the minute after which a fast clock has a copy replaced.
 async fn wait_until_stored(node: &Node, from_unix_ms: i64, value: f64) -> anyhow::Result<()> {
-    wait::until(&format!("{} to store the value {value}", node.name), 2 * wait::SOON, || async {
+    wait::until(&format!("{} to store the value {value}", node.name), 8 * wait::SOON, || async {
         ensure!(has_stored(node, from_unix_ms, value).await?, "it has not");
         Ok(())
     })
@@ -99,8 +100,8 @@ async fn copy_of_a_silent_node_is_made_again_with_its_earlier_samples() -> anyho
     wait_until_stored(&cluster.nodes[0], from, 2.0).await?;
     ensure!(!has_stored(&cluster.nodes[spare], from, 1.0).await?, "a short silence must move no copy");
 
-    // Ten minutes pass in three seconds. Only this node's clock counts, because each node decides for itself.
-    cluster.nodes[spare].clock()?.set_rate(200.0)?;
+    // Ten minutes pass in one. Only this node's clock counts, because each node decides for itself.
+    cluster.nodes[spare].clock()?.set_rate(10.0)?;
     wait_until_stored(&cluster.nodes[spare], from, 1.0).await?;
     cluster.nodes[spare].clock()?.set_rate(1.0)?;
     set_values(&survivors, 3..4).await?;
