@@ -7,7 +7,7 @@ use clap::Command;
 
 /// Each heading with its top-level commands, in the order of the help.
 pub(super) const HEADINGS: &[(&str, &[&str])] = &[
-    ("Getting started", &["demo", "sim", "setup"]),
+    ("Getting started", &["dev", "demo", "sim", "setup"]),
     ("Values and history", &["get", "watch", "history", "export"]),
     ("Setpoints and actions", &["set", "run", "stop", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "outage", "notify"]),
@@ -27,6 +27,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     (
         "labkeeper",
         &[
+            ("Run an instrument's Python driver, with a live plot", "labkeeper dev oven.py --link tcp://10.1.0.40:4001"),
             ("Start a simulated lab and a cluster on this host", "labkeeper demo"),
             ("Show the values of a segment", "labkeeper get 'cryo/**'"),
             ("Write a setpoint", "labkeeper set cryo/chiller-1/temperature_setpoint 12.5"),

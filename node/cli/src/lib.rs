@@ -44,6 +44,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    Dev(commands::host::dev::DevArgs),
     /// Run a simulated lab and a cluster on this host
     Demo(demo::DemoArgs),
     /// Simulate the devices of a site file
@@ -171,6 +172,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
     // Run on the main thread, which lives as long as the process. The kernel kills a child of `demo` when the thread that started it exits.
     let result = runtime.block_on(async {
         match arguments.command {
+            Command::Dev(args) => Err(commands::host::dev::run(args)),
             Command::Demo(args) => demo::run(args, node.missing_ui_warning).await,
             Command::Sim(args) => demo::sim::run(args).await,
             Command::Setup(args) => commands::host::setup::run(args).await,
@@ -249,6 +251,7 @@ mod tests {
     /// The command lines from the README and the guides, and further examples.
     const EXAMPLES: &[&str] = &[
         "labkeeper demo --nodes 3 --dir d --base-port 7600",
+        "labkeeper dev oven.py --link tcp://10.1.0.40:4001 anneal.py",
         "labkeeper sim --site site.toml",
         "labkeeper node --config node.toml",
         "labkeeper gate --listen 0.0.0.0:7502 --device 10.1.0.40:502 --state gate.state --json",

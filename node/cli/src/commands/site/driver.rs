@@ -30,9 +30,7 @@ pub(crate) struct DriverArgs {
 fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
     let mut arguments = args.arguments;
     if arguments.first().is_some_and(|command| command == "deploy") {
-        let mut program = OsString::from("--program=");
-        program.push(std::env::current_exe().unwrap_or_else(|_| "labkeeper".into()));
-        arguments.insert(1, program);
+        arguments.insert(1, program_option());
         arguments.insert(1, OsString::from(format!("--endpoint={}", args.client.endpoint.join(","))));
         arguments.insert(1, OsString::from(format!("--timeout={}ms", args.client.timeout.as_millis().max(1))));
         if let Some(actor) = args.client.actor {
@@ -40,6 +38,13 @@ fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
         }
     }
     arguments
+}
+
+/// Returns the option that tells a Python tool the path of this program.
+pub(crate) fn program_option() -> OsString {
+    let mut option = OsString::from("--program=");
+    option.push(std::env::current_exe().unwrap_or_else(|_| "labkeeper".into()));
+    option
 }
 
 /// Runs the command. The Python tool replaces this process.
@@ -50,18 +55,21 @@ pub(crate) async fn run(args: DriverArgs) -> Result<(), CliError> {
     if args.arguments == ["keep"] {
         return supervise_for_node().await;
     }
+    Err(exec_python("labkeeper.driver", tool_arguments(args)))
+}
+
+/// Replaces this process with a module of the Python package. It returns only if that fails.
+pub(crate) fn exec_python(module: &str, arguments: Vec<OsString>) -> CliError {
     let python = std::env::var_os("LABKEEPER_PYTHON").unwrap_or_else(|| "python3".into());
     // `-P` keeps a file in the current directory from shadowing a module.
     let check_script = "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
     let reason = match Command::new(&python).args(["-P", "-c", check_script]).output() {
-        Ok(checked) if checked.status.success() => {
-            Command::new(&python).args(["-P", "-m", "labkeeper.driver"]).args(tool_arguments(args)).exec().to_string()
-        }
+        Ok(checked) if checked.status.success() => Command::new(&python).args(["-P", "-m", module]).args(arguments).exec().to_string(),
         Ok(_) => "the package labkeeper is not installed, or Python is older than 3.11".to_owned(),
         Err(error) => error.to_string(),
     };
     let remedy = "install the package labkeeper (docs/start/python.md), or set LABKEEPER_PYTHON to a Python that has it";
-    Err(CliError::usage(ErrorCode::BadRequest, format!("{}: {reason}", python.display()), remedy))
+    CliError::usage(ErrorCode::BadRequest, format!("{}: {reason}", python.display()), remedy)
 }
 
 /// Supervises a driver process on behalf of `labkeeper-drivers@.service`. Standard input is a node's connection, on which the node first
