@@ -43,7 +43,7 @@ export class History {
   }
 
   addGap(segment, from, to) {
-    const why = "no node controlled the segment: the owner's session expired";
+    const why = "no node controlled the segment: the owner stopped responding";
     this.ownerGaps.push({ segment, from, to, reason: HistoryGapReason.NO_OWNER, why });
   }
 

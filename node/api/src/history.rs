@@ -25,7 +25,7 @@ use labkeeper_history::gap::{Gap, GapReason};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
-use labkeeper_history::wire;
+use labkeeper_history::{summary, wire};
 use labkeeper_host::clock;
 use labkeeper_model::site::{DeviceSpec, FormerName, TagSpec};
 use labkeeper_model::{ErrorCode, TagPath};
@@ -80,6 +80,7 @@ pub(crate) struct ResolvedQuery {
     pub(crate) from_ms: i64,
     pub(crate) to_ms: i64,
     points_max: u32,
+    is_summary: bool,
     /// This node's stream positions at the start of the query, if the client requested them.
     positions: Option<FollowPositions>,
 }
@@ -87,7 +88,11 @@ pub(crate) struct ResolvedQuery {
 impl ResolvedQuery {
     /// Returns the aggregation interval in milliseconds, or 0 for raw samples.
     pub(crate) fn interval_ms(&self) -> i64 {
-        if self.points_max > 0 { trend::interval_ms(self.to_ms.saturating_sub(self.from_ms), self.points_max) } else { 0 }
+        if self.points_max > 0 && !self.is_summary {
+            trend::interval_ms(self.to_ms.saturating_sub(self.from_ms), self.points_max)
+        } else {
+            0
+        }
     }
 
     /// Returns the end of the queried period for a segment. The end is capped at the stream positions, because a client that follows the
@@ -175,7 +180,14 @@ impl History {
         }
         series.retain(|series| request.segment.is_empty() || series.tag.segment() == request.segment);
         let positions = request.positions.then(|| labkeeper_raft::run_blocking(|| self.recorder.end_positions()));
-        Ok(ResolvedQuery { series, from_ms: request.from_unix_ms, to_ms, points_max: request.points_max, positions })
+        Ok(ResolvedQuery {
+            series,
+            from_ms: request.from_unix_ms,
+            to_ms,
+            points_max: request.points_max,
+            is_summary: request.summary,
+            positions,
+        })
     }
 
     /// Returns the series that the globs match, sorted by name. Setpoint series are included only if a glob asks for them.
@@ -226,7 +238,13 @@ impl History {
             let (history, query, rows_sent) = (self.clone(), query.clone(), rows_sent.clone());
             // Use a separate task. Otherwise the future could be granted a thread permit while the client is still reading, and hold it
             // unused.
-            AbortOnDropHandle::new(tokio::spawn(async move { history.read_batch(&series, &query, &rows_sent).await }))
+            AbortOnDropHandle::new(tokio::spawn(async move {
+                if query.is_summary {
+                    history.summarize(&series, &query).await
+                } else {
+                    history.read_batch(&series, &query, &rows_sent).await
+                }
+            }))
         });
         let mut tasks = stream::iter(tasks).buffered(concurrency);
         while let Some(messages) = tasks.next().await {
@@ -298,6 +316,19 @@ impl History {
             rows_sent.fetch_add(rows, Ordering::Relaxed);
         }
         Ok(result.into_iter().flatten().collect())
+    }
+
+    /// Computes the statistics of some series from all their samples.
+    async fn summarize(&self, batch: &[Series], query: &ResolvedQuery) -> Result<Vec<v1::TagHistory>, ApiError> {
+        let reader = PiecewiseReader { recorder: self.recorder.clone(), threads: self.threads.clone() };
+        let mut messages = vec![];
+        for series in batch {
+            let segment = series.tag.segment();
+            let (queried, context) = (self.recorder_query(series.clone()), Arc::new(self.segment_state(segment)));
+            let summaries = reader.read_summary(&queried, (query.from_ms, query.to_ms(segment)), &context).await?;
+            messages.extend(summary::messages(&series.to_string(), summaries));
+        }
+        Ok(messages)
     }
 
     /// Builds the recorder's query for a series, including the tag's former names.

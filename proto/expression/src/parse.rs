@@ -59,11 +59,22 @@ pub(crate) fn parse_with(text: &str, functions: FunctionSet, rules: Rules) -> Re
         return Err(ExpressionError::new(0, msg!(too_many_bytes, text.len(), TEXT_LEN_MAX), msg!(split_into_named_conditions)));
     }
     let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions, rules };
-    let root = parser.or_expr()?;
-    match parser.tokens.get(parser.next) {
+    let parsed = parser.or_expr().and_then(|root| match parser.tokens.get(parser.next) {
         None => Ok(root),
         Some(extra) => Err(ExpressionError::new(extra.offset, msg!(text_after_expression), msg!(add_operator))),
-    }
+    });
+    // The errors of level 3 are stored, so they cannot change.
+    parsed.map_err(|error| match parser.tokens.iter().find_map(power_sign) {
+        Some(offset) if rules == Rules::Level4 => ExpressionError::new(offset, msg!(no_power_operator), msg!(use_pow)),
+        _ => error,
+    })
+}
+
+/// Returns the position of a `^` that is meant as an operator. In a unit such as `m^2`, it follows a name that is no tag.
+fn power_sign(spanned: &SpannedToken) -> Option<usize> {
+    let Token::Word(word) = &spanned.token else { return None };
+    let (base, _) = word.split_once('^')?;
+    (base.is_empty() || TagPath::parse(base).is_ok()).then_some(spanned.offset + base.len())
 }
 
 struct Parser {

@@ -74,3 +74,11 @@ fn size_and_nesting_depth_are_limited() {
     assert!(parse(&"not ".repeat(400)).is_err());
     assert!(parse(&" ".repeat(TEXT_LEN_MAX + 1)).is_err());
 }
+
+#[test]
+fn power_sign_is_answered_with_pow() {
+    for (text, offset) in [("10^(a/b/c)", 2), ("a/b/c^2", 5), ("(a/b/c + 1) ^ 2", 12)] {
+        assert_eq!(parse(text), Err(ExpressionError::new(offset, msg!(no_power_operator), msg!(use_pow))), "{text}");
+    }
+    assert_eq!(parse("2 m^2 +").map_err(|error| error.message), Err(msg!(expression_is_incomplete)));
+}

@@ -51,7 +51,7 @@ async fn history_survives_its_owner_and_the_gap_has_a_reason() -> anyhow::Result
     assert_eq!(values, expected, "each device value must appear once, in order");
     assert!(after_takeover.samples.is_sorted_by(|a, b| a.time_ms < b.time_ms), "{after_takeover:?}");
     assert_eq!(after_takeover.gap_reasons(), [HistoryGapReason::NoOwner], "{after_takeover:?}");
-    assert!(after_takeover.gaps.iter().any(|gap| gap.why.ends_with("the owner's session expired")), "{after_takeover:?}");
+    assert!(after_takeover.gaps.iter().any(|gap| gap.why.ends_with("the owner stopped responding")), "{after_takeover:?}");
 
     // The former owner returns and catches up without duplicates.
     cluster.nodes[owner].launch()?;

@@ -1,4 +1,5 @@
-//! Builds trends from more samples than fit in memory. The period is read in pieces, and each piece is aggregated before the next is read.
+//! Builds trends and summaries from more samples than fit in memory. The period is read in pieces, and each piece is aggregated before the
+//! next is read.
 //!
 //! ```text
 //!   ten years ─► before the first sample │ a day │ a day │ half a day │ half a day │ ... ─► aggregates ─► one trend
@@ -6,11 +7,12 @@
 //!
 //! The thread permit is released between pieces, so that a query over years does not block other queries.
 
-use super::{internal_error, too_many_samples};
+use super::{ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::normalize_gaps;
 use labkeeper_history::query::{QueryContext, QueryResult};
+use labkeeper_history::summary::{self, Summary};
 use labkeeper_history::trend;
 use labkeeper_recorder::{QueriedTag, QueryOptions, Recorder, TooManyRows};
 use std::sync::Arc;
@@ -38,11 +40,46 @@ impl PiecewiseReader {
         context: &Arc<QueryContext>,
         options: QueryOptions,
     ) -> Result<QueryResult, ApiError> {
+        let mut total = QueryResult::default();
+        let reduce = move |result, span| aggregate(result, span, options.interval_ms);
+        let append = |piece, until_ms| append_piece(&mut total, piece, (from_ms, until_ms));
+        self.read(query, (from_ms, to_ms), context, options, reduce, append).await?;
+        Ok(total)
+    }
+
+    /// Summarizes all samples of one series.
+    ///
+    /// # Errors
+    /// Fails if a single second has too many samples.
+    pub(super) async fn read_summary(
+        &self,
+        query: &QueriedTag,
+        (from_ms, to_ms): (i64, i64),
+        context: &Arc<QueryContext>,
+    ) -> Result<Vec<Summary>, ApiError> {
+        let mut total = vec![];
+        let options = QueryOptions { rows_max: ROWS_MAX, interval_ms: 0 };
+        let reduce = |result, (from_ms, to_ms): (i64, i64)| summary::summarize(result, from_ms, to_ms);
+        let append = |piece: Vec<Summary>, _| piece.into_iter().for_each(|next| summary::append(&mut total, next));
+        // The last value must not count for the future.
+        self.read(query, (from_ms, to_ms.min(context.now_ms)), context, options, reduce, append).await?;
+        Ok(total)
+    }
+
+    /// Reads the pieces in order. `reduce` gets each piece with its period, and `append` gets the result with the end of that period.
+    async fn read<T: Send + 'static>(
+        &self,
+        query: &QueriedTag,
+        (from_ms, to_ms): (i64, i64),
+        context: &Arc<QueryContext>,
+        options: QueryOptions,
+        reduce: impl Fn(QueryResult, (i64, i64)) -> T + Copy + Send + 'static,
+        mut append: impl FnMut(T, i64) + Send,
+    ) -> Result<(), ApiError> {
         let names = query.former_names.iter().map(|former| &former.series).chain([&query.series]);
         let first_day =
             labkeeper_raft::run_blocking(|| names.map(|series| self.recorder.first_day(series.tag.segment())).min()).unwrap_or(i64::MAX);
         let first_ms = first_day.saturating_mul(DAY_MS);
-        let mut total = QueryResult::default();
         let mut at_ms = from_ms;
         let mut length_ms = DAY_MS;
         while at_ms < to_ms {
@@ -53,20 +90,19 @@ impl PiecewiseReader {
             let context = context.clone();
             let piece = spawn_blocking(move || {
                 let _thread = thread_permit;
-                recorder.query_with_former_names(&query, (at_ms, until_ms), &context, options, |_, result| {
-                    aggregate(result, (at_ms, until_ms), options.interval_ms)
-                })
+                recorder
+                    .query_with_former_names(&query, (at_ms, until_ms), &context, options, |_, result| reduce(result, (at_ms, until_ms)))
             });
             match piece.await.map_err(internal_error)? {
                 Ok(pieces) => {
-                    pieces.into_iter().for_each(|piece| append_piece(&mut total, piece, (from_ms, until_ms)));
+                    pieces.into_iter().for_each(|piece| append(piece, until_ms));
                     (at_ms, length_ms) = (until_ms, DAY_MS.min(length_ms * 2));
                 }
                 Err(TooManyRows) if length_ms <= PIECE_MS_MIN => return Err(too_many_samples()),
                 Err(TooManyRows) => length_ms /= 2,
             }
         }
-        Ok(total)
+        Ok(())
     }
 }
 

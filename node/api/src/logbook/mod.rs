@@ -4,6 +4,7 @@
 //! comments come from the audit log, so a user sees only those that the audit log shows to that user.
 
 mod query;
+mod restores;
 
 use crate::audit::{archive_error, visible_to};
 use crate::auth::caller;
@@ -39,11 +40,17 @@ pub async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -> Resul
     let (archive, reader) = (cluster.audit_archive(), caller());
     let scan = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let reasons = query.find_reasons(&archive.view(audit.clone()), visible_to(&site, &reader));
+        let view = archive.view(audit.clone());
+        let reasons = query.find_reasons(&view, visible_to(&site, &reader))?;
+        let starts = restores::find_starts(&view, &reasons.entries)?;
+        let (mut entries, next_page_token) = query.page(&logbook, &reasons);
+        for entry in entries.iter_mut().filter(|entry| entry.kind == query::COMMAND) {
+            entry.restore = starts.get(&entry.number).copied().unwrap_or(0);
+        }
         // A new view also lacks the damaged files that the search has found.
-        reasons.map(|reasons| (query.page(&logbook, &reasons), archive.view(audit).has_gap()))
+        Ok::<_, std::io::Error>((entries, next_page_token, archive.view(audit).has_gap()))
     });
-    let ((entries, next_page_token), has_audit_gap) =
+    let (entries, next_page_token, has_audit_gap) =
         scan.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?.map_err(archive_error)?;
     Ok(v1::ListLogbookResponse {
         entries,

@@ -17,7 +17,7 @@ use std::io;
 use std::sync::Arc;
 
 const NOTE: &str = "note";
-const COMMAND: &str = "command";
+pub(super) const COMMAND: &str = "command";
 const ALARM: &str = "alarm";
 /// The audit actions whose reasons are listed. An `outcome` follows a command that failed, which would otherwise read as a success.
 const ACTIONS_WITH_REASONS: [&str; 9] = ["setpoint", "action", "outcome", "command", "ramp", "hold", "interlock", "control", ALARM];
@@ -105,6 +105,7 @@ pub(super) fn note_to_wire(note: &Note) -> v1::LogbookEntry {
         written_by: note.current.author.clone(),
         written_unix_ms: note.current.written_ms,
         earlier: note.earlier.iter().map(version_to_wire).collect(),
+        restore: 0,
     }
 }
 
@@ -125,7 +126,7 @@ fn parse_position(token: &str) -> Option<Position> {
 /// The audit entries for one page.
 #[derive(Default)]
 pub(super) struct Reasons {
-    entries: Vec<Arc<AuditEntry>>,
+    pub(super) entries: Vec<Arc<AuditEntry>>,
     /// The position before which the archive was not searched, if the search ended early.
     searched_from: Option<Position>,
 }

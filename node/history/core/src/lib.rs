@@ -45,6 +45,7 @@ pub mod sources;
 pub mod spacing;
 pub mod span;
 pub mod stored_value;
+pub mod summary;
 pub mod trend;
 pub mod wide;
 pub mod wire;

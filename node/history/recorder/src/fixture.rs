@@ -59,7 +59,7 @@ impl TestNode {
     }
 
     pub(crate) fn record(&self, epoch: u64, second: u64) -> Recording {
-        self.recorder.record(stream(epoch), "lab-a", "the owner's session expired", &site(), at(second).0)
+        self.recorder.record(stream(epoch), "lab-a", "the owner stopped responding", &site(), at(second).0)
     }
 
     pub(crate) fn round(&mut self, second: u64) {

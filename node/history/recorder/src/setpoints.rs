@@ -139,7 +139,7 @@ mod tests {
         record_seconds(&mut node, &next, 20..22);
         let history = node.history_of(&setpoint);
         assert_eq!(history.0, [(2, 5.0), (4, 6.0), (6, 7.0), (7, 8.0), (9, 9.0), (12, 5.0)]);
-        assert!(!history.1.iter().any(|gap| gap.contains("the owner's session expired")), "{history:?}");
+        assert!(!history.1.iter().any(|gap| gap.contains("the owner stopped responding")), "{history:?}");
         // The next chunk repeats the setpoint in effect. Files give the same result as memory.
         record_seconds(&mut node, &next, 700..702);
         node.compact(&disk, 720).expect("disk space");

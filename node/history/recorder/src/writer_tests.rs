@@ -31,7 +31,7 @@ fn visible_samples_survive_a_power_cut_at_any_step() {
             assert_eq!(history.0[recovered.len()..], [(20, 20.0), (21, 21.0)], "{case}");
             assert!(
                 recovered.is_empty()
-                    || history.1.iter().any(|gap| gap.ends_with("no node controlled the segment: the owner's session expired")),
+                    || history.1.iter().any(|gap| gap.ends_with("no node controlled the segment: the owner stopped responding")),
                 "{case}: {history:?}"
             );
             drop(node);
@@ -234,7 +234,7 @@ fn read_only_polling_continues_the_stream_after_a_gap() {
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 10, 11, 15]);
     let expected = [
         format!("3 to 10: no node controlled the segment: {READ_ONLY_CAUSE}"),
-        "12 to 15: no node controlled the segment: the owner's session expired".to_owned(),
+        "12 to 15: no node controlled the segment: the owner stopped responding".to_owned(),
     ];
     assert_eq!(gaps[..2], expected);
 }
@@ -252,7 +252,7 @@ fn takeover_is_a_gap_even_if_a_hung_disk_delays_the_last_write() {
     node.round(30);
     let (rows, gaps) = node.history();
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 4, 7]);
-    assert_eq!(gaps[0], "4 to 7: no node controlled the segment: the owner's session expired");
+    assert_eq!(gaps[0], "4 to 7: no node controlled the segment: the owner stopped responding");
 }
 
 #[test]

@@ -234,9 +234,15 @@ fn parse_query(parameters: Vec<(String, String)>) -> Result<(v1::QueryHistoryReq
     let format = match (format_name.as_str(), every_ms) {
         ("json", None) => Format::Json,
         ("csv", None) => Format::Csv,
+        ("summary", None) => {
+            (request.summary, request.points_max) = (true, 1);
+            Format::Json
+        }
         ("wide", Some(every_ms)) if request.points_max == 0 => Format::Wide { every_ms },
-        ("json" | "csv" | "wide", _) => return Err(invalid("format=wide and every=MS must be given together, without points".to_owned())),
-        (other, _) => return Err(invalid(format!("format: {other:?} is neither csv nor json nor wide"))),
+        ("json" | "csv" | "summary" | "wide", _) => {
+            return Err(invalid("format=wide and every=MS must be given together, without points".to_owned()));
+        }
+        (other, _) => return Err(invalid(format!("format: {other:?} is neither csv nor json nor wide nor summary"))),
     };
     Ok((request, format))
 }

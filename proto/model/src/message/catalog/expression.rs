@@ -59,6 +59,8 @@ messages! {
     split_into_named_conditions() "split it into named conditions";
     text_after_expression() "unexpected text after the end of the expression";
     add_operator() "add `and`, `or`, a comparison or an operator before it";
+    no_power_operator() "`^` is not an operator";
+    use_pow() "use pow, as in `pow(10, x)`";
     chained_comparison() "comparisons cannot be chained";
     use_between() "write between(x, low, high), or two comparisons with `and`";
     expression_is_incomplete() "the expression is incomplete";

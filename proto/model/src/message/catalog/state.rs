@@ -434,7 +434,7 @@ messages! {
     hold_policy() "configured to be held after a takeover";
     hold_dangerous() "dangerous, and only the lease prevents a late write by the previous owner";
     cause_first_owner() "it had no owner before";
-    cause_session_expired() "the owner's session expired";
+    cause_session_expired() "the owner stopped responding";
     cause_session_ended() "the owner stopped as planned";
     cause_restarted() "the owner restarted";
     cause_drained() "the owner is being drained";
