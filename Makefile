@@ -259,7 +259,7 @@ browser-setup:
 look-alike: ui browser-setup
 	@$(STEP) "screenshot comparison" npm --prefix tests/browser run look-alike
 
-browser: build browser-setup $(if $(ONLY),,look-alike) ## test every page's appearance and all operator workflows in a browser, while nodes are killed and frozen
+browser: build python-package browser-setup $(if $(ONLY),,look-alike) ## test every page's appearance and all operator workflows in a browser, while nodes are killed and frozen
 	@$(STEP) "browser tests" $(SUITE) browser
 
 # The Rust modules and browser specs that have a bound on wall time.

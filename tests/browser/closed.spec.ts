@@ -1,7 +1,7 @@
 // A site with authentication: login, the controls that each role gets, and credential expiry.
 // The browser trusts only the site's CA.
 
-import { createHash, X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:tls';
@@ -9,7 +9,7 @@ import { chromium, type Locator } from '@playwright/test';
 import { violations } from './axe';
 import { expect, LabPage, test } from './lab-page';
 import { getJson, cluster, leaderAndFollower, nodeUrls, restore, inject, WRITABLE_TAG } from './nodes';
-import config from './playwright.config';
+import { trustCertificate } from './users';
 
 const NODE = nodeUrls()[0] as string;
 const { LABKEEPER_TOKEN: ADMIN = '', LABKEEPER_VIEW: REMOTE_VIEW = '', NODE_EXTRA_CA_CERTS: CA = '' } = process.env;
@@ -17,13 +17,6 @@ const PASSWORD = 'ein Pferd läuft 🐎';
 const TWO_PERSON_TAG = 'cryo/source-1/voltage';
 const LABELLED_TAG = 'cryo/source-1/mode';
 const [CRYO_ALARM, GAS_ALARM] = ['cryo/cryostat-1/shield/range', 'gas/gas-1/argon_bottle/low'];
-
-/** Returns launch options that trust chains with this certificate's key. */
-function trustCertificate({ publicKey }: X509Certificate) {
-  const key = createHash('sha256').update(publicKey.export({ type: 'spki', format: 'der' }));
-  const defaultOptions = config.use?.launchOptions;
-  return { ...defaultOptions, args: [...(defaultOptions?.args ?? []), `--ignore-certificate-errors-spki-list=${key.digest('base64')}`] };
-}
 
 test.use({ isRefused: true, launchOptions: trustCertificate(new X509Certificate(readFileSync(CA))) });
 

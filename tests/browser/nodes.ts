@@ -124,9 +124,9 @@ export async function clearAlarms(): Promise<void> {
   }).toPass({ intervals: [500] });
 }
 
-/** Sends an operation through the API, bypassing the UI. */
-export async function post(path: string, request: object): Promise<void> {
-  const body = JSON.stringify({ ...request, actor: 'test' });
+/** Sends an operation through the API, bypassing the UI. `sender` is empty for a request that names no actor. */
+export async function post(path: string, request: object, sender: object = { actor: 'test' }): Promise<void> {
+  const body = JSON.stringify({ ...request, ...sender });
   const response = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, { method: 'POST', headers, body });
   expect(response.ok, `${path} ${body}: ${response.status}`).toBe(true);
 }

@@ -1,6 +1,7 @@
 // Runs the browser tests one at a time in Debian's Chromium, against the nodes in LABKEEPER_HTTP or, with `npm run test:mock`, against the
 // UI's mock. Nodes that were started separately are only read and given setpoints, and are never killed.
 
+import { readdirSync } from 'node:fs';
 import { defineConfig } from '@playwright/test';
 import { launchOptions } from './chromium.mjs';
 import { isMock } from './nodes';
@@ -10,8 +11,10 @@ import { WAIT_MS } from './timing';
 const WITHOUT_FAULTS = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** The first spec needs a quiet lab. The last causes a flood, which takes ten minutes to end. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
+/** The specs that run on a site with users. */
+const WITH_USERS = readdirSync(new URL('sites', import.meta.url)).map((file) => file.replace('.toml', '.spec.ts'));
 /** The specs that need a different site from the mock's. */
-const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts', 'screens.spec.ts'];
+const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts', 'screens.spec.ts', ...WITH_USERS];
 /** The spec for which `tests/tests/browser` has started nodes. */
 const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
 /** The file that takes screenshots. */

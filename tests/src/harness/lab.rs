@@ -101,7 +101,14 @@ impl Lab {
     /// # Errors
     /// Fails if the file is missing or there is no free port.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+        Self::on_reserved_ports(&std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?)
+    }
+
+    /// Wraps the text of a site file, and moves its devices to ports reserved for this test.
+    ///
+    /// # Errors
+    /// Fails if there is no free port.
+    pub fn on_reserved_ports(text: &str) -> anyhow::Result<Self> {
         let mut lab = Self::from_toml(String::new());
         // Devices behind one gateway share an address, and must still share one afterwards.
         let mut addresses: BTreeMap<String, String> = BTreeMap::new();

@@ -68,9 +68,14 @@ const INITIAL_SETPOINTS: [(&str, &str, bool); 4] = [
     ("laser/laser-1/power", "1.2", false),
 ];
 
+/// Returns the text of `tests/browser/site.toml`.
+pub(crate) fn site_text() -> std::io::Result<String> {
+    std::fs::read_to_string(root().join("tests/browser/site.toml"))
+}
+
 /// Returns the site of `tests/browser/site.toml`, plus the alarms for a flood.
 pub(crate) fn site() -> anyhow::Result<Lab> {
-    let mut lab = Lab::read(&root().join("tests/browser/site.toml"))?;
+    let mut lab = Lab::on_reserved_ports(&site_text()?)?;
     for (segment, alarms) in FLOOD_ALARMS {
         let mut tags = String::new();
         for tag in 0..alarms / ALARMS_PER_TAG {
@@ -138,9 +143,10 @@ const COLUMNS: &str = "\
 |---|---|--:|--:|--:|--:|
 ";
 
-/// Sets every input to its normal value.
+/// Sets every input that the lab has to its normal value.
 pub(crate) async fn reset_inputs(cluster: &Cluster) -> anyhow::Result<()> {
-    for input in &INPUTS {
+    let devices = cluster.lab().segments_of_devices()?;
+    for input in INPUTS.iter().filter(|input| devices.contains_key(input.device)) {
         input.set(cluster, Condition::Normal).await?;
     }
     Ok(())

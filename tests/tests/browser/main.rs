@@ -3,6 +3,7 @@
 
 mod control_server;
 mod lab;
+mod site_with_users;
 
 use anyhow::ensure;
 use control_server::ControlServer;
@@ -53,6 +54,7 @@ async fn run(spec: &str) -> anyhow::Result<()> {
         AUTH_SPEC => login_and_read_only_view_work_with_authentication().await,
         MEMBERS_SPEC => web_ui_follows_node_upgrades_additions_and_removals().await,
         BUDGETS_SPEC => web_ui_stays_within_its_performance_budgets().await,
+        _ if site_with_users::file_of(spec).exists() => site_with_users::run(spec).await,
         _ => run_spec_in_new_lab(spec).await,
     }
 }
