@@ -4,6 +4,7 @@
 //! DIR/labkeeper-demo.json   the marker: identifies a demo directory and stores its plan
 //! DIR/site.toml             DIR/sim.log  DIR/writes.jsonl  DIR/history.pb (the simulated hour)
 //! DIR/lab-a.toml            DIR/lab-a.log            DIR/lab-a/ (data), and so on for each node
+//! DIR/procedure-source/     DIR/procedure-installed/
 //! ```
 //!
 //! Nothing is deleted without the marker, so that `--dir $HOME --fresh` is safe.
@@ -17,6 +18,10 @@ use std::path::{Path, PathBuf};
 const MARKER: &str = "labkeeper-demo.json";
 /// The file in which the simulator leaves the simulated history.
 pub(super) const HISTORY_FILE: &str = "history.pb";
+/// The source code of the demo's procedure.
+pub(super) const PROCEDURE_DIR: &str = "procedure-source";
+/// The directory into which the procedure is installed, unless the user has one for drivers.
+pub(super) const DRIVERS_DIR: &str = "procedure-installed";
 
 /// A demo directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +98,9 @@ impl DemoDir {
             ignore_missing(std::fs::remove_dir_all(self.file(&node.name)))?;
             ignore_missing(std::fs::remove_file(self.file(&format!("{}.toml", node.name))))?;
             ignore_missing(std::fs::remove_file(self.file(&format!("{}.log", node.name))))?;
+        }
+        for folder in [PROCEDURE_DIR, DRIVERS_DIR] {
+            ignore_missing(std::fs::remove_dir_all(self.file(folder)))?;
         }
         // Delete the marker last, so that an interrupted wipe can be repeated.
         ["site.toml", "sim.log", "writes.jsonl", HISTORY_FILE, MARKER]

@@ -18,6 +18,7 @@ mod nemesis;
 mod outage;
 pub(crate) mod parent;
 mod plan;
+mod procedure;
 mod seed;
 pub(crate) mod sim;
 pub(crate) mod sim_control;
@@ -78,6 +79,9 @@ pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Res
     if is_new {
         dir.wipe()?;
         dir.create(plan)?;
+        procedure::add(&dir).await;
+    } else {
+        procedure::reinstall(&dir).await;
     }
     if let Some(warning) = missing_ui_warning {
         note(format!("warning: {warning}"));
@@ -137,7 +141,8 @@ fn device_addresses(site: &str) -> Result<Vec<String>, CliError> {
 
 fn device_addresses_in(dir: &DemoDir) -> Result<Vec<String>, CliError> {
     let file = SiteFile::load(&dir.file("site.toml"))?;
-    Ok(file.site.devices.into_values().filter(|device| !device.is_computed()).map(|device| device.address).collect())
+    let simulated = file.site.devices.into_values().filter(|device| !device.is_computed() && device.python.is_none());
+    Ok(simulated.map(|device| device.address).collect())
 }
 
 /// Checks that all ports are free, before any process is started.
@@ -171,7 +176,11 @@ impl Lab {
         let api_url = format!("http://{}", plan.api_address());
         let node = |name: &str| {
             let arguments = ["node", "--config", &file(&format!("{name}.toml"))];
-            Process::new(dir, name, &arguments).with_env(labkeeper_host::DEMO_URL_ENV, api_url.clone())
+            let process = Process::new(dir, name, &arguments).with_env(labkeeper_host::DEMO_URL_ENV, api_url.clone());
+            match procedure::own_drivers_dir(dir) {
+                Some(drivers) => process.with_env(procedure::DRIVERS_ENV, drivers.display().to_string()),
+                None => process,
+            }
         };
         let nodes = plan.nodes().iter().map(|planned| node(&planned.name)).collect();
         Self { dir: dir.clone(), plan, sim, nodes }
