@@ -159,6 +159,7 @@ mod tests {
             written_by: "bob".into(),
             written_unix_ms: 3_000,
             earlier: vec![v1::NoteVersion { content: content("=1+1"), author: "ann".into(), written_unix_ms: 2_000 }],
+            restore: 0,
         })
     }
 
