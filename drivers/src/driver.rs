@@ -15,7 +15,7 @@ use crate::array::Array;
 use crate::bus::UnchangedDevices;
 use crate::send_permit::SendPermit;
 use futures::future::{BoxFuture, Shared};
-use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, UncertainReason, Value};
+use labkeeper_model::{BadReason, Epoch, ErrorCode, Name, Quality, Timestamp, UncertainReason, Value};
 use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -321,29 +321,47 @@ pub struct WriteRequest {
 }
 
 /// One step of an action that is a method of a Python driver. The bus serves other requests between two steps.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum ActionStep {
-    /// Calls the method. Holds the named arguments as a JSON object, or an empty text for none.
-    Start(String),
+    /// Calls the method.
+    Start(ActionStart),
     /// Runs the next step of an action that has yielded.
     Resume,
     /// Runs the cleanup code of an action that has yielded, and ends the action.
     Stop,
 }
 
+/// The inputs of an action's first step.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ActionStart {
+    /// The named arguments as a JSON object, or an empty text for none.
+    pub arguments: String,
+    /// Present if the device is an actor.
+    pub actor: Option<ActorState>,
+}
+
+/// What an actor needs to start an action.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ActorState {
+    /// The committed values of its tags.
+    pub values: Vec<(Name, Value)>,
+    /// The action's timeout, which also limits its calls of other actors.
+    pub timeout: Duration,
+}
+
 /// The state of an action after one step.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum ActionReply {
     /// The action waits for its next step. Holds its progress text, which may be empty.
     Yielded(String),
-    /// The action has ended. Holds its result as JSON, or an empty text for none.
-    Returned(String),
+    /// The action has ended. Holds its result as JSON, or an empty text for none, and the values that an actor has assigned to its tags.
+    Returned(String, Vec<(Name, Value)>),
     /// The action has started and has ended without a result. Holds the reason.
     Interrupted(String),
 }
 
 /// How far a write is known to have been delivered.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Delivery {
     /// The device accepted the write, as far as the protocol can confirm that.
     Confirmed,

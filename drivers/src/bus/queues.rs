@@ -30,7 +30,7 @@ pub const QUEUE_LEN: usize = 32;
 const MEASURE_JOBS_MAX: usize = 1_024;
 
 /// The result of a successful write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct WriteReceipt {
     /// When the confirmation arrived.
     pub at: Timestamp,

@@ -144,7 +144,7 @@ impl OpenSession {
             let call = MethodCall { request, output_names: self.output_names[&position].clone(), name: tag.source.to_string() };
             return Ok(match tag.action.as_ref().and_then(|action| action.timeout) {
                 Some(timeout) => self.start_long_call(call, timeout, permit).await,
-                None => call.run(&mut self.connection, permit).await?.map(|json| Delivery::Step(ActionReply::Returned(json))),
+                None => call.run(&mut self.connection, permit).await?.map(|json| Delivery::Step(ActionReply::Returned(json, vec![]))),
             });
         }
         // Many PLCs refuse a write that has a time or a status.

@@ -53,7 +53,7 @@ impl MethodCall {
         let mut call = call.boxed();
         tokio::select! {
             biased;
-            result = &mut call => return result.map(|json| Delivery::Step(ActionReply::Returned(json))),
+            result = &mut call => return result.map(|json| Delivery::Step(ActionReply::Returned(json, vec![]))),
             () = stream.call_sent.notified() => {}
             () = sleep(HANDSHAKE_TIMEOUT) => return Err(WriteError::interrupted(no_response(HANDSHAKE_TIMEOUT), permit)),
         }

@@ -7,9 +7,6 @@ use crate::open::BusParts;
 use labkeeper_model::site::{DeviceSpec, PythonLink, Source, TagSpec};
 use std::sync::Arc;
 
-/// The tags that every subclass of `labkeeper.program.Program` has.
-const PROGRAM_TAGS: [&str; 3] = ["running", "progress", "step"];
-
 pub(crate) struct Python;
 
 impl Descriptor for Python {
@@ -26,7 +23,7 @@ impl Descriptor for Python {
             allows_other_connections: false,
             has_action_steps: true,
             has_action_results: true,
-            is_program: PROGRAM_TAGS.iter().all(|tag| device.tags.contains_key(*tag)),
+            is_program: device.has_program_tags(),
             ..Capabilities::of_instrument(device)
         }
     }

@@ -32,7 +32,8 @@ pub(super) struct Permissions {
 impl Permissions {
     /// Returns the response to a question. `permit` belongs to the request that is running, if there is one.
     pub(super) fn answer(&self, ask: pb::from_driver::Ask, permit: Option<&SendPermit>) -> ToDriverKind {
-        ToDriverKind::Permission(match self.decide(ask.write, permit.filter(|_| !ask.is_background)) {
+        let validity = ask.write.as_ref().filter(|_| ask.is_assignment).map_or(Ok(()), |write| self.check_assignment(write));
+        ToDriverKind::Permission(match validity.and_then(|()| self.decide(ask.write, permit.filter(|_| !ask.is_background))) {
             Ok(valid) => {
                 let valid_ns = (valid - valid / DRIFT_DIVISOR).as_nanos().try_into().unwrap_or(u64::MAX);
                 pb::to_driver::Permission { refusal: String::new(), valid_ns }
@@ -74,6 +75,13 @@ impl Permissions {
             }
         }
         Ok(self.start_within())
+    }
+
+    /// Checks that the site will accept a value as a setpoint.
+    fn check_assignment(&self, write: &pb::to_driver::Write) -> Result<(), String> {
+        let spec = self.device.tags.get(write.tag.as_str()).ok_or("the tag is not configured; add it with `labkeeper driver tags`")?;
+        let value = write.value.clone().and_then(wire::model_value).ok_or("the value is not a finite number")?;
+        spec.accept(&value).map(drop).map_err(|error| error.to_string())
     }
 
     /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe value.

@@ -1,10 +1,10 @@
 //! Encodes and decodes the frames that are exchanged with a driver process, and converts their messages to and from the bus's types. Does
 //! no I/O.
 
-use crate::driver::{ActionReply, ActionStep, DriverError, Reading, TransientCause};
+use crate::driver::{ActionReply, ActionStep, ActorState, DriverError, Reading, TransientCause};
 use bytes::{Buf as _, BytesMut};
 use labkeeper_model::site::{TagSpec, ValueType};
-use labkeeper_model::{BadReason, Value};
+use labkeeper_model::{BadReason, Name, Value};
 use pb::port_failure::Kind as FailureKind;
 use pb::value::Kind;
 use prost::Message;
@@ -72,12 +72,21 @@ pub(super) fn reading(returned: pb::Value, value_type: ValueType) -> Reading {
 /// Returns the request for one step of an action.
 pub(super) fn action_request(write: pb::to_driver::Write, step: &ActionStep) -> ToDriverKind {
     use pb::to_driver::action_request::Step;
-    let (step, arguments) = match step {
-        ActionStep::Start(arguments) => (Step::Start, arguments.clone()),
-        ActionStep::Resume => (Step::Resume, String::new()),
-        ActionStep::Stop => (Step::Stop, String::new()),
+    let (step, arguments, actor) = match step {
+        ActionStep::Start(start) => (Step::Start, start.arguments.clone(), start.actor.as_ref().map(actor_state)),
+        ActionStep::Resume => (Step::Resume, String::new(), None),
+        ActionStep::Stop => (Step::Stop, String::new(), None),
     };
-    ToDriverKind::Action(pb::to_driver::ActionRequest { write: Some(write), arguments, step: step.into() })
+    ToDriverKind::Action(pb::to_driver::ActionRequest { write: Some(write), arguments, step: step.into(), actor })
+}
+
+fn actor_state(state: &ActorState) -> pb::to_driver::ActorState {
+    let values = state.values.iter().map(|(tag, kept)| pb::to_driver::Write { tag: tag.to_string(), value: Some(value(kept)) });
+    pb::to_driver::ActorState { values: values.collect(), timeout_ms: state.timeout.as_millis().try_into().unwrap_or(u64::MAX) }
+}
+
+fn assignment(write: pb::to_driver::Write) -> Option<(Name, Value)> {
+    Some((Name::new(&write.tag).ok()?, model_value(write.value?)?))
 }
 
 impl From<pb::from_driver::ActionReply> for ActionReply {
@@ -85,7 +94,10 @@ impl From<pb::from_driver::ActionReply> for ActionReply {
         use pb::from_driver::action_reply::State;
         match reply.state {
             Some(State::Yielded(progress)) => Self::Yielded(progress),
-            Some(State::Returned(result)) => Self::Returned(result),
+            Some(State::Returned(result)) => match reply.assigned.into_iter().map(assignment).collect() {
+                Some(assigned) => Self::Returned(result, assigned),
+                None => Self::Interrupted("the driver process sent an invalid assignment".to_owned()),
+            },
             Some(State::Interrupted(reason)) => Self::Interrupted(reason),
             None => Self::Interrupted("the driver process sent an unexpected response".to_owned()),
         }

@@ -58,7 +58,14 @@ mod tests {
         let action = ActionSpec { parameters: parameters.iter().map(|&name| name.to_owned()).collect(), ..ActionSpec::default() };
         let spec = TagSpec { value_type, action: Some(action), ..TagSpec::default() };
         let tag = TagPath::parse("a/b/c").expect("a path");
-        let mut request = ActionRequest { id: CommandId([1; 16]), tag, value: None, deadline: Timestamp(0), arguments: json.to_owned() };
+        let mut request = ActionRequest {
+            id: CommandId([1; 16]),
+            tag,
+            value: None,
+            deadline: Timestamp(0),
+            arguments: json.to_owned(),
+            sender: labkeeper_machine::ActionSender::Client,
+        };
         normalize(&mut request, Some(&spec)).map_err(|error| error.code)?;
         Ok((request.value, request.arguments))
     }

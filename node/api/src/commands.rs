@@ -10,10 +10,11 @@ use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_machine::{Machine, Operation, RequestOrigin};
-use labkeeper_model::{ErrorCode, WaitLevel};
+use labkeeper_machine::{ActionRequest, ActionSender, FeatureLevel, Machine, Operation, RequestOrigin};
+use labkeeper_model::{ErrorCode, Name, WaitLevel};
 use labkeeper_proto::v1;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum commands per list.
@@ -46,6 +47,25 @@ pub async fn list(cluster: &Proposals, request: v1::ListCommandsRequest) -> Resu
     let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
     let commands = cluster.read(|machine| machine.recent_commands().take(limit).map(|record| wire::command(machine, record)).collect());
     Ok(v1::ListCommandsResponse { commands })
+}
+
+/// Applies the options of a message. Only an actor's mailbox extends the deadline, because a late command could surprise an instrument's
+/// user.
+fn apply_messaging(machine: &Machine, action: &mut ActionRequest, messaging: &v1::Messaging) -> Result<(), ApiError> {
+    if machine.feature_level() < FeatureLevel::Four {
+        return Ok(());
+    }
+    let (is_to_actor, is_from_actor) = (machine.is_actor_tag(&action.tag), !messaging.sender.is_empty());
+    if is_to_actor {
+        action.deadline = action.deadline.saturating_add(Duration::from_millis(messaging.mailbox_ms.into()));
+    }
+    if messaging.is_cast && (is_to_actor || is_from_actor) {
+        action.sender = ActionSender::Cast;
+    } else if is_from_actor && messaging.blocked_ms > 0 {
+        let device = Name::new(&messaging.sender).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("sender: {error}")))?;
+        action.sender = ActionSender::Blocked { device, wait: Duration::from_millis(messaging.blocked_ms.into()) };
+    }
+    Ok(())
 }
 
 /// The command service of the API and the EPICS servers.
@@ -100,11 +120,15 @@ impl Commands {
     ///
     /// # Errors
     /// Fails if the request is malformed, too many requests are pending, or no quorum commits it in time.
-    pub async fn run(&self, request: v1::RunActionRequest) -> Result<v1::Command, ApiError> {
+    pub async fn run(&self, mut request: v1::RunActionRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
+        let messaging = request.messaging.take();
         let (mut action, origin) = request::action(request, clock::now())?;
+        if let Some(messaging) = messaging {
+            self.cluster.read(|machine| apply_messaging(machine, &mut action, &messaging))?;
+        }
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
         let spec = site.tag(&action.tag).map(|(_, spec)| spec);
         arguments::normalize(&mut action, spec)?;

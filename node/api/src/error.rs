@@ -89,6 +89,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::NotCancellable
         | E::NoRamp
         | E::NotStopped
+        | E::Deadlock
         | E::NoteConflict
         | E::LogbookFull
         | E::RestoreRunning

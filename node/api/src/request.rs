@@ -2,7 +2,7 @@
 
 use crate::error::ApiError;
 use labkeeper_machine::log_command::SetpointRequest;
-use labkeeper_machine::{ActionRequest, RequestOrigin};
+use labkeeper_machine::{ActionRequest, ActionSender, RequestOrigin};
 use labkeeper_model::{CommandId, ErrorCode, Revision, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use std::time::Duration;
@@ -79,6 +79,7 @@ pub fn action(request: v1::RunActionRequest, now: Timestamp) -> Result<(ActionRe
         value: request.value.map(TryInto::try_into).transpose().map_err(|error| bad_request(format!("value: {error}")))?,
         deadline: deadline(request.deadline_unix_ms, now),
         arguments: request.arguments_json,
+        sender: ActionSender::Client,
     };
     Ok((parsed, RequestOrigin::new(request.actor, request.reason)))
 }

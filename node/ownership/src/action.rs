@@ -31,6 +31,7 @@
 
 use crate::Moment;
 use crate::job::{BUSY_RETRY_DELAY, Event, is_still_waiting};
+use labkeeper_machine::Assignment;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::Verify;
@@ -64,10 +65,10 @@ pub enum Next {
 }
 
 /// How the method of a Python driver has ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum CallEnd {
-    /// It returned this result as JSON, or an empty text for none.
-    Returned(String),
+    /// It returned this result as JSON, or an empty text for none. An actor's assignments are committed with it.
+    Returned(String, Vec<Assignment>),
     /// This user stopped it, and its cleanup has run.
     Stopped(String),
     /// It ended early for this reason. A counter cannot show how much of it was executed.
@@ -222,10 +223,10 @@ impl ActionJob {
     #[must_use]
     pub fn handle_call_end(&mut self, end: CallEnd, now: Timestamp) -> Next {
         match end {
-            CallEnd::Returned(result) => {
+            CallEnd::Returned(result, assignments) => {
                 let next = self.handle_written(now);
                 if let Some(written) = self.reports.last_mut() {
-                    written.output = result;
+                    (written.output, written.assignments) = (result, assignments);
                 }
                 next
             }
@@ -376,7 +377,16 @@ impl ActionJob {
     }
 
     fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
-        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None, output: String::new() });
+        self.reports.push(CommandReport {
+            id: self.id,
+            epoch: self.epoch,
+            state,
+            time,
+            error,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        });
     }
 }
 

@@ -67,7 +67,7 @@ const NOT_EXECUTED: (CommandState, Option<ErrorCode>) = (CommandState::Failed, S
 #[test]
 fn end_of_a_method_is_reported_without_reading_the_counter() {
     let cases = [
-        (CallEnd::Returned("[1]".into()), CommandState::Written, "[1]"),
+        (CallEnd::Returned("[1]".into(), vec![]), CommandState::Written, "[1]"),
         (CallEnd::Stopped("ann".into()), CommandState::Cancelled, ""),
         (CallEnd::Interrupted("too slow".into()), CommandState::Unknown, ""),
     ];

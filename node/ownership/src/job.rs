@@ -346,7 +346,16 @@ impl SetpointJob {
     }
 
     fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
-        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None, output: String::new() });
+        self.reports.push(CommandReport {
+            id: self.id,
+            epoch: self.epoch,
+            state,
+            time,
+            error,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        });
     }
 }
 

@@ -286,7 +286,16 @@ impl RampJob {
     fn report_state(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
         let id = self.id;
         let epoch = self.plan.epoch;
-        self.reports.push(RampReport::Command(CommandReport { id, epoch, state, time, error, probe_before: None, output: String::new() }));
+        self.reports.push(RampReport::Command(CommandReport {
+            id,
+            epoch,
+            state,
+            time,
+            error,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        }));
     }
 }
 

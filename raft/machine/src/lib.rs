@@ -72,6 +72,7 @@ pub use commands::control_lock::ControlOp;
 pub use commands::operate::{
     ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress, RampState, Selection, SelectionRequest,
 };
+pub use commands::operate::{ActionSender, Assignment};
 pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION, StoredCommand};
 pub use dump::Dump;
 pub use interlocks::{InterlockCommand, InterlockOp};

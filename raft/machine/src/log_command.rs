@@ -74,6 +74,8 @@ pub struct CommandReport {
     pub probe_before: Option<Value>,
     /// For a `written` action: its result as JSON. For a `dispatched` action: its progress. Otherwise empty.
     pub output: String,
+    /// For a `written` action of an actor: the state that it has assigned.
+    pub assignments: Vec<crate::Assignment>,
 }
 
 /// A command in the Raft log: one change of the replicated state.

@@ -72,6 +72,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
                 actor,
                 reason,
                 arguments: request.arguments.clone(),
+                sender: operate::sender_to_wire(&request.sender),
             }))
         }
         Operation::Cancel { id } => operate(Operate::Cancel(v1::CancelRecord { id: id.0.to_vec(), actor, reason })),

@@ -322,6 +322,7 @@ fn report_to_wire(report: &CommandReport) -> v1::CommandReport {
         error: report.error.as_ref().map(Into::into),
         mark: report.probe_before.as_ref().map(Into::into),
         output: report.output.clone(),
+        assignments: report.assignments.iter().map(super::operate::assignment_to_wire).collect(),
     }
 }
 
@@ -334,6 +335,7 @@ fn report_from_wire(report: v1::CommandReport) -> Result<CommandReport, ConvertE
         error: report.error.map(<(ErrorCode, String)>::try_from).transpose().map_err(|e| e.within("reports.error"))?,
         probe_before: value_opt(report.mark)?,
         output: report.output,
+        assignments: report.assignments.into_iter().map(super::operate::assignment_from_wire).collect::<Result<_, _>>()?,
     })
 }
 

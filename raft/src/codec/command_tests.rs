@@ -86,6 +86,7 @@ pub(crate) fn every_command() -> Vec<LogCommand> {
         error: Some((ErrorCode::WriteFailed, "exception 2".into())),
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     });
     let report_without_error = CommandReport {
         id: CommandId([4; 16]),
@@ -95,6 +96,7 @@ pub(crate) fn every_command() -> Vec<LogCommand> {
         error: None,
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     };
     commands.push(LogCommand::ReportCommands { node: NodeId(3), reports: reports.chain([report_without_error]).collect() });
     commands.extend(every_ownership_command());
@@ -326,8 +328,15 @@ fn every_operate_command() -> Vec<LogCommand> {
         let deadline = Timestamp(i64::MAX);
         let actor = actor();
         let reason = reason();
-        Operation::Action(ActionRequest { id: id(73), tag: path("one"), value, deadline, arguments: String::new() })
-            .into_command(RequestOrigin::new(actor, reason))
+        Operation::Action(ActionRequest {
+            id: id(73),
+            tag: path("one"),
+            value,
+            deadline,
+            arguments: String::new(),
+            sender: labkeeper_machine::ActionSender::Client,
+        })
+        .into_command(RequestOrigin::new(actor, reason))
     };
     let commands = [
         report_ramp(71, "one", RampProgress::Started(number())),

@@ -112,6 +112,7 @@ fn command_requires_the_level_of_its_newest_field() {
         error: Some((code, "why".to_owned())),
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     };
     let reported = |code| {
         required_level(&encode(&LogCommand::ReportCommands { node: NodeId(1), reports: vec![report(code)] }))

@@ -3,13 +3,15 @@
 use super::command::value_required;
 use labkeeper_machine::commands::operate::{OperateCommand, OperateState};
 use labkeeper_machine::{
-    ActionRequest, LogCommand, Operation, Ramp, RampOp, RampProgress, RampState, RequestOrigin, Selection, SelectionRequest,
+    ActionRequest, ActionSender, Assignment, LogCommand, Operation, Ramp, RampOp, RampProgress, RampState, RequestOrigin, Selection,
+    SelectionRequest,
 };
 use labkeeper_model::{Epoch, NodeId, Revision, TagPath, Timestamp};
-use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
+use labkeeper_proto::convert::{ConvertError, command_id, name, required, tag_path, value_opt};
 use labkeeper_proto::v1::operate_command_record::Kind;
 use labkeeper_proto::v1::report_ramp::Progress;
 use labkeeper_proto::{map_enum, v1};
+use std::time::Duration;
 
 pub(super) fn command_to_wire(command: &OperateCommand) -> v1::OperateCommandRecord {
     let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
@@ -42,7 +44,8 @@ pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<LogC
             let id = command_id("id", &submit.id)?;
             let tag = tag_path("tag", &submit.tag)?;
             let value = value_opt(submit.value)?;
-            let request = ActionRequest { id, tag, value, deadline: Timestamp(submit.deadline_unix_ns), arguments: submit.arguments };
+            let (deadline, sender) = (Timestamp(submit.deadline_unix_ns), sender_from_wire(submit.sender)?);
+            let request = ActionRequest { id, tag, value, deadline, arguments: submit.arguments, sender };
             Operation::Action(request).into_command(RequestOrigin::new(submit.actor, submit.reason))
         }
         Kind::Cancel(cancel) => {
@@ -65,6 +68,37 @@ pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<LogC
         Kind::Countersign(signed) => select_from_wire(signed, Operation::Countersign)?,
         Kind::Deselect(deselect) => Operation::Deselect { id: command_id("id", &deselect.id)?, tag: tag_path("tag", &deselect.tag)? }
             .into_command(RequestOrigin::new(deselect.actor, "")),
+    })
+}
+
+pub(super) fn sender_to_wire(sender: &ActionSender) -> Option<v1::ActionSenderRecord> {
+    match sender {
+        ActionSender::Client => None,
+        ActionSender::Cast => Some(v1::ActionSenderRecord::default()),
+        ActionSender::Blocked { device, wait } => {
+            Some(v1::ActionSenderRecord { blocked_device: device.to_string(), blocked_ms: wait.as_millis().try_into().unwrap_or(u64::MAX) })
+        }
+    }
+}
+
+pub(super) fn sender_from_wire(record: Option<v1::ActionSenderRecord>) -> Result<ActionSender, ConvertError> {
+    let Some(record) = record else { return Ok(ActionSender::Client) };
+    if record.blocked_device.is_empty() {
+        return Ok(ActionSender::Cast);
+    }
+    let device = name("sender.blocked_device", &record.blocked_device)?;
+    Ok(ActionSender::Blocked { device, wait: Duration::from_millis(record.blocked_ms) })
+}
+
+pub(super) fn assignment_to_wire(assignment: &Assignment) -> v1::AssignmentRecord {
+    v1::AssignmentRecord { tag: assignment.tag.to_string(), value: Some((&assignment.value).into()), revision: assignment.revision.0 }
+}
+
+pub(super) fn assignment_from_wire(record: v1::AssignmentRecord) -> Result<Assignment, ConvertError> {
+    Ok(Assignment {
+        tag: name("assignments.tag", &record.tag)?,
+        value: value_required("assignments.value", record.value)?,
+        revision: Revision(record.revision),
     })
 }
 

@@ -82,6 +82,7 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
         result: command.call.result.clone(),
         progress: command.call.progress.clone(),
         stop_requested_by: command.call.stop_requested_by.clone(),
+        sender: super::operate::sender_to_wire(&command.call.sender),
     }
 }
 
@@ -113,6 +114,7 @@ pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCo
             result: command.result,
             progress: command.progress,
             stop_requested_by: command.stop_requested_by,
+            sender: super::operate::sender_from_wire(command.sender)?,
         },
     })
 }

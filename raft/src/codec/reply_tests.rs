@@ -40,7 +40,9 @@ fn every_reply_round_trips() {
     assert_round_trip(Ok(Reply::Expired { ended: false }));
     assert_round_trip(Ok(Reply::Command(Arc::new(record()))));
     let (arguments, result, progress) = (r#"{"a":1}"#.to_owned(), "[2]".to_owned(), "half".to_owned());
-    let call = labkeeper_machine::ActionCall { arguments, result, progress, stop_requested_by: Some("bob".to_owned()) };
+    let device = labkeeper_model::Name::new("counter").expect("a name");
+    let sender = labkeeper_machine::ActionSender::Blocked { device, wait: std::time::Duration::from_secs(3) };
+    let call = labkeeper_machine::ActionCall { arguments, result, progress, stop_requested_by: Some("bob".to_owned()), sender };
     assert_round_trip(Ok(Reply::Command(Arc::new(TagCommand { call, ..record() }))));
     let bare = TagCommand { accepted: None, expected_revision: None, error: None, owner: None, steps: vec![], ..record() };
     assert_round_trip(Ok(Reply::Command(Arc::new(bare))));

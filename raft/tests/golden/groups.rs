@@ -109,12 +109,19 @@ fn tag_commands() -> Vec<GoldenCommand> {
         error: None,
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     };
     let progress = RampProgress::Started(Value::F64(20.0));
     let ramp_report = OperateCommand::ReportRamp { node: NODE, segment: "cryo".into(), epoch: EPOCH, tag: tag.clone(), command, progress };
-    let action =
-        Operation::Action(ActionRequest { id: id(1), tag: path("start"), value: None, deadline: DEADLINE, arguments: String::new() })
-            .into_command(RequestOrigin::new(ann(), reason()));
+    let action = Operation::Action(ActionRequest {
+        id: id(1),
+        tag: path("start"),
+        value: None,
+        deadline: DEADLINE,
+        arguments: String::new(),
+        sender: labkeeper_machine::ActionSender::Client,
+    })
+    .into_command(RequestOrigin::new(ann(), reason()));
     let select = Operation::Select(SelectionRequest { id: id(3), tag: path("valve"), value: Some(Value::Bool(true)) })
         .into_command(RequestOrigin::new(ann(), "").with_client("cli"));
     vec![

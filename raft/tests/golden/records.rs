@@ -118,6 +118,7 @@ fn version_0_1_commands() -> [(&'static str, LogCommand); 8] {
         error: Some((ErrorCode::WriteFailed, "exception 2".into())),
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     };
     [
         ("command-found-site.v1", LogCommand::InitializeSite { level: FeatureLevel::One, site_id: *b"site-of-16-bytes", node: node() }),

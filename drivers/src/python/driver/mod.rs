@@ -399,7 +399,7 @@ impl Driver for PythonDriver {
             (Some(_), Some(step)) if self.class.runs_steps => {
                 (wire::action_request(write, step), self.missing_member(&name, "action", &self.class.run))
             }
-            (Some(_), Some(ActionStep::Start(arguments))) if !arguments.is_empty() => {
+            (Some(_), Some(ActionStep::Start(start))) if !start.arguments.is_empty() => {
                 let reason = "the driver's runtime does not support named arguments; reinstall the driver with this version's package";
                 (ToDriverKind::Run(write), Some(reason.to_owned()))
             }

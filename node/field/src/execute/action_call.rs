@@ -9,10 +9,11 @@
 //! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
 
 use super::action_runner::has_committed_intent;
+use super::actor_state::Revisions;
 use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
-use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, RunningCall, WriteError};
+use labkeeper_drivers::driver::{ActionReply, ActionStart, ActionStep, Delivery, NotSentReason, RunningCall, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::{ACTION_JSON_BYTES_MAX, CommandReport, FeatureLevel, Machine};
 use labkeeper_model::{CommandState, Value};
@@ -47,9 +48,10 @@ impl Runner {
             return action.handle(blocked, now);
         }
         let started = Instant::now();
-        match self.send_step(&value, ActionStep::Start(self.record.call.arguments.clone())).await {
+        let (actor, revisions) = self.actor_state().unzip();
+        match self.send_step(&value, ActionStep::Start(ActionStart { arguments: self.record.call.arguments.clone(), actor })).await {
             Ok(reply) => {
-                let end = self.run_remaining_steps(&value, reply, started).await;
+                let end = self.run_remaining_steps(&value, reply, started, &revisions.unwrap_or_default()).await;
                 let now = self.now_for(action);
                 action.handle_call_end(end, now)
             }
@@ -60,17 +62,17 @@ impl Runner {
         }
     }
 
-    async fn run_remaining_steps(&self, value: &Value, mut reply: ActionReply, started: Instant) -> CallEnd {
+    async fn run_remaining_steps(&self, value: &Value, mut reply: ActionReply, started: Instant, revisions: &Revisions) -> CallEnd {
         let (mut reported, mut next_report_at) = (String::new(), started);
         let end = loop {
             let progress = match reply {
                 ActionReply::Yielded(progress) => progress,
-                ActionReply::Returned(result) if result.len() > ACTION_JSON_BYTES_MAX => {
-                    return CallEnd::Returned(
-                        self.storable(format!("\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\"")),
-                    );
+                ActionReply::Returned(mut result, assigned) => {
+                    if result.len() > ACTION_JSON_BYTES_MAX {
+                        result = format!("\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\"");
+                    }
+                    return CallEnd::Returned(self.storable(result), revisions.assignments(assigned));
                 }
-                ActionReply::Returned(result) => return CallEnd::Returned(self.storable(result)),
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
             };
             if progress != reported && Instant::now() >= next_report_at {
@@ -89,7 +91,7 @@ impl Runner {
             };
         };
         let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
-            Ok(ActionReply::Returned(_) | ActionReply::Yielded(_)) => return end,
+            Ok(ActionReply::Returned(..) | ActionReply::Yielded(_)) => return end,
             Ok(ActionReply::Interrupted(reason)) => reason,
             Err(error) => error.to_string(),
         };
@@ -114,7 +116,7 @@ impl Runner {
     async fn wait_for_result(&self, RunningCall(mut call): RunningCall) -> Result<ActionReply, WriteError> {
         loop {
             if let Ok(result) = timeout(HANDOVER_CHECK_INTERVAL, &mut call).await {
-                return result.map(ActionReply::Returned);
+                return result.map(|json| ActionReply::Returned(json, vec![]));
             }
             if let Some(cause) = self.withdrawal() {
                 return Ok(ActionReply::Interrupted(format!("it may still be running, but its result is lost because {cause}")));
@@ -147,8 +149,16 @@ impl Runner {
     async fn report_progress(&self, progress: String) {
         let (id, epoch, output) = (self.record.id, self.segment.epoch, self.storable(progress));
         if !output.is_empty() {
-            let report =
-                CommandReport { id, epoch, state: CommandState::Dispatched, time: clock::now(), error: None, probe_before: None, output };
+            let report = CommandReport {
+                id,
+                epoch,
+                state: CommandState::Dispatched,
+                time: clock::now(),
+                error: None,
+                probe_before: None,
+                output,
+                assignments: vec![],
+            };
             // The queue is closed only while the node is stopping, which also ends this task.
             let _ = self.report(report).await;
         }
@@ -177,7 +187,7 @@ impl Runner {
             Delivery::Step(reply) => Ok(reply),
             Delivery::Running(call) => self.wait_for_result(call).await,
             // An action on a variable is only confirmed. So is each action in the Python runtime of version 0.2.
-            Delivery::Confirmed | Delivery::Forwarded => Ok(ActionReply::Returned(String::new())),
+            Delivery::Confirmed | Delivery::Forwarded => Ok(ActionReply::Returned(String::new(), vec![])),
         }
     }
 

@@ -109,7 +109,16 @@ impl Runner {
         let id = self.record.id;
         let epoch = self.segment.epoch;
         let time = clock::now();
-        let intent = CommandReport { id, epoch, state: CommandState::Dispatched, time, error: None, probe_before, output: String::new() };
+        let intent = CommandReport {
+            id,
+            epoch,
+            state: CommandState::Dispatched,
+            time,
+            error: None,
+            probe_before,
+            output: String::new(),
+            assignments: vec![],
+        };
         self.report(intent).await && self.wait_until(|record| has_committed_intent(record, epoch)).await
     }
 

@@ -3,6 +3,7 @@
 
 mod action_call;
 pub mod action_runner;
+mod actor_state;
 mod pending_reports;
 pub mod policy_write;
 pub mod ramp_runner;

@@ -78,7 +78,7 @@ mod tests {
 
     fn report(state: CommandState) -> CommandReport {
         let (id, epoch, time) = (CommandId([1; 16]), Epoch(1), Timestamp(0));
-        CommandReport { id, epoch, state, time, error: None, probe_before: None, output: String::new() }
+        CommandReport { id, epoch, state, time, error: None, probe_before: None, output: String::new(), assignments: vec![] }
     }
 
     #[tokio::test(start_paused = true)]

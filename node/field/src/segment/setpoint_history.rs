@@ -2,6 +2,7 @@
 
 use super::Segment;
 use labkeeper_host::clock;
+use labkeeper_machine::Machine;
 use labkeeper_machine::state::{CommandKind, TagCommand};
 use labkeeper_model::{TagPath, Timestamp, Value};
 use labkeeper_recorder::{CommittedSetpoint, SetpointCursor};
@@ -17,7 +18,9 @@ pub(crate) fn record(segment: &Segment) {
         let newest = machine.recent_commands().take_while(|command| is_new(command)).filter(|command| is_in_segment(&command.tag));
         let stopped = machine.stopped_ramp_setpoints().filter(|(tag, _, time)| is_in_segment(tag) && *time > recorded.time);
         let stopped = stopped.map(|(tag, value, time)| CommittedSetpoint { tag: tag.clone(), time, value: value.clone() });
-        let committed: Vec<CommittedSetpoint> = stopped.chain(newest.filter_map(|command| to_history_entry(command))).collect();
+        let assigned = assigned_setpoints(machine, &segment.name).filter(|setpoint| setpoint.time > recorded.time);
+        let committed: Vec<CommittedSetpoint> =
+            stopped.chain(assigned).chain(newest.filter_map(|command| to_history_entry(command))).collect();
         let current: BTreeMap<TagPath, Value> = if recording.needs_current_setpoints() {
             let is_committed = |tag: &TagPath| !committed.iter().any(|setpoint| setpoint.tag == *tag);
             let segment_setpoints = machine.setpoints().filter(|(tag, _)| is_in_segment(tag) && is_committed(tag));
@@ -34,6 +37,17 @@ pub(crate) fn record(segment: &Segment) {
     committed.reverse();
     committed.sort_by_key(|setpoint| setpoint.time);
     recorder.record_setpoints(recording, committed, until);
+}
+
+/// Returns the current setpoints that the actions of a segment's actors have assigned.
+fn assigned_setpoints<'a>(machine: &'a Machine, segment: &'a str) -> impl Iterator<Item = CommittedSetpoint> + 'a {
+    let actors = machine.site().devices.iter().filter(move |(_, device)| device.is_actor() && device.segment.as_str() == segment);
+    let tags = actors.flat_map(|(name, device)| device.tags.keys().map(move |tag| TagPath::new(&device.segment, name, tag)));
+    tags.filter_map(move |tag| {
+        let setpoint = machine.setpoint(&tag)?;
+        let is_assigned = machine.command(&setpoint.command_id)?.kind == CommandKind::Action;
+        is_assigned.then_some(CommittedSetpoint { tag, time: setpoint.time?, value: setpoint.value.clone() })
+    })
 }
 
 fn committed_at(command: &TagCommand) -> Timestamp {

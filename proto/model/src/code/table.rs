@@ -204,6 +204,9 @@ error_codes! {
     NotStopped = 3032, "not_stopped",
         "The device could not be stopped, or has not shown that it is at rest.",
         "Assume that it is still moving, and stop it at the device. If the tag has no stop action, add the keys `stop` and `done`.";
+    Deadlock = 3033, "deadlock",
+        "An actor has called an actor that is waiting for it, or has called itself.",
+        "Send one of the calls with `wait=\"committed\"`. To use the actor's own action, call the method directly.";
     WrongUnit = 3039, "wrong_unit",
         "The value's unit does not match the tag's unit.",
         "Convert the value to the unit that the message names.";

@@ -211,6 +211,18 @@ keys! {
 }
 
 impl DeviceSpec {
+    /// Returns whether the device has the tags of every subclass of `labkeeper.program.Program`.
+    #[must_use]
+    pub fn has_program_tags(&self) -> bool {
+        ["running", "progress", "step"].iter().all(|tag| self.tags.contains_key(*tag))
+    }
+
+    /// Returns whether the device is an actor: a Python class that has no instrument and is not a program.
+    #[must_use]
+    pub fn is_actor(&self) -> bool {
+        self.python.as_ref().is_some_and(|python| python.link == super::PythonLink::None) && !self.has_program_tags()
+    }
+
     /// The default poll interval, fast enough that values look live to a user.
     pub const POLL_DEFAULT: Duration = Duration::from_millis(500);
     /// The default response timeout. It is ten times the 100 ms that a slow serial gateway typically takes.

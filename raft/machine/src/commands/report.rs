@@ -58,6 +58,13 @@ impl Machine {
             effects.push(Effect::CommandChanged { id: report.id });
             return;
         }
+        if report.state == CommandState::Written
+            && !report.assignments.is_empty()
+            && let Err(cause) = self.store_assignments(&report.id, &report.assignments, effects)
+        {
+            self.end_command(&report.id, CommandState::Unknown, (ErrorCode::OutcomeUnknown, msg!(assignment_refused, cause)), effects);
+            return;
+        }
         // The driver's runtime rejects a longer result. Truncating it would give invalid JSON.
         if report.state == CommandState::Written && (1..=ACTION_JSON_BYTES_MAX).contains(&report.output.len()) {
             self.commands.update_call(&report.id, |call| call.result.clone_from(&report.output));

@@ -97,6 +97,7 @@ pub struct ActionCall {
     pub progress: String,
     /// The user who asked the running action to stop.
     pub stop_requested_by: Option<String>,
+    pub sender: crate::ActionSender,
 }
 
 impl ActionCall {

@@ -205,6 +205,7 @@ fn long_error_message_in_a_report_is_truncated() {
         error: Some((ErrorCode::DeviceRefused, "\u{1f9ca}".repeat(MESSAGE_LEN_MAX))),
         probe_before: None,
         output: String::new(),
+        assignments: vec![],
     };
     assert_eq!(lab.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }), Ok(Reply::Reported { refused: 0 }));
     let record = lab.machine.command(&CommandId([1; 16])).expect("the command is stored");

@@ -71,9 +71,15 @@ impl Lab {
 
     fn run(&mut self, id: u8, tag: &str) -> Result<Arc<TagCommand>, ErrorCode> {
         let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
-        let request =
-            Operation::Action(ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline, arguments: String::new() })
-                .into_command(RequestOrigin::new("ann", ""));
+        let request = Operation::Action(ActionRequest {
+            id: CommandId([id; 16]),
+            tag: path(tag),
+            value: None,
+            deadline,
+            arguments: String::new(),
+            sender: labkeeper_machine::ActionSender::Client,
+        })
+        .into_command(RequestOrigin::new("ann", ""));
         self.command(request)
     }
 
@@ -91,8 +97,16 @@ impl Lab {
 
     fn report(&mut self, id: u8, state: CommandState, probe_before: Option<Value>) -> u32 {
         let epoch = self.machine.ownership("hall").epoch;
-        let report =
-            CommandReport { id: CommandId([id; 16]), epoch, state, time: self.now, error: None, probe_before, output: String::new() };
+        let report = CommandReport {
+            id: CommandId([id; 16]),
+            epoch,
+            state,
+            time: self.now,
+            error: None,
+            probe_before,
+            output: String::new(),
+            assignments: vec![],
+        };
         let reply = self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] });
         let Ok(Reply::Reported { refused }) = reply else { panic!("{reply:?}") };
         refused
@@ -145,7 +159,14 @@ fn action_that_needs_a_value_is_rejected_without_one() {
     let rejected = lab.run(1, "start").expect("a command");
     assert_eq!(rejected.error.as_ref().map(|(code, _)| *code), Some(ErrorCode::BadRequest));
     let (value, deadline) = (Some(Value::Bool(false)), rejected.deadline);
-    let request = ActionRequest { id: CommandId([2; 16]), tag: path("start"), value, deadline, arguments: String::new() };
+    let request = ActionRequest {
+        id: CommandId([2; 16]),
+        tag: path("start"),
+        value,
+        deadline,
+        arguments: String::new(),
+        sender: labkeeper_machine::ActionSender::Client,
+    };
     let accepted = lab.command(Operation::Action(request).into_command(RequestOrigin::new("ann", ""))).expect("a command");
     assert_eq!(accepted.accepted, Some(Value::Bool(false)));
 }
@@ -185,13 +206,21 @@ fn lab_with_method() -> Lab {
 
 fn run_with(lab: &mut Lab, id: u8, tag: &str, arguments: &str) -> Result<Arc<TagCommand>, ErrorCode> {
     let deadline = lab.now.saturating_add(std::time::Duration::from_secs(10));
-    let request = ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline, arguments: arguments.to_owned() };
+    let request = ActionRequest {
+        id: CommandId([id; 16]),
+        tag: path(tag),
+        value: None,
+        deadline,
+        arguments: arguments.to_owned(),
+        sender: labkeeper_machine::ActionSender::Client,
+    };
     lab.command(Operation::Action(request).into_command(RequestOrigin::new("ann", "")))
 }
 
 fn report_output(lab: &mut Lab, id: u8, state: CommandState, output: &str) {
     let (id, epoch) = (CommandId([id; 16]), lab.machine.ownership("hall").epoch);
-    let report = CommandReport { id, epoch, state, time: lab.now, error: None, probe_before: None, output: output.to_owned() };
+    let report =
+        CommandReport { id, epoch, state, time: lab.now, error: None, probe_before: None, output: output.to_owned(), assignments: vec![] };
     lab.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }).expect("reported");
 }
 

@@ -149,7 +149,8 @@ impl Lab {
 
     fn report(&mut self, tag: &str, state: CommandState) {
         let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
-        let report = CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new() };
+        let report =
+            CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
         self.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("a report");
     }
 
@@ -499,10 +500,25 @@ fn dispatched_action_delays_a_correction_and_its_retry_waits_for_the_check() {
     tag.action = Some(ActionSpec::default());
     let mut lab = Lab::with(FeatureLevel::Four, site);
     let (id, epoch) = (CommandId([7; 16]), lab.machine.ownership("hall").epoch);
-    let action = ActionRequest { id, tag: path("voltage"), value: None, deadline: lab.after(10), arguments: String::new() };
+    let action = ActionRequest {
+        id,
+        tag: path("voltage"),
+        value: None,
+        deadline: lab.after(10),
+        arguments: String::new(),
+        sender: labkeeper_machine::ActionSender::Client,
+    };
     lab.apply(Operation::Action(action).into_command(RequestOrigin::new("program hall/anneal", ""))).expect("an action");
-    let report =
-        CommandReport { id, epoch, state: CommandState::Dispatched, time: lab.now, error: None, probe_before: None, output: String::new() };
+    let report = CommandReport {
+        id,
+        epoch,
+        state: CommandState::Dispatched,
+        time: lab.now,
+        error: None,
+        probe_before: None,
+        output: String::new(),
+        assignments: vec![],
+    };
     lab.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("an intent");
     assert_eq!(lab.request(Operation::CorrectTime { to: Timestamp(1), corrections: 0 }), Err(ErrorCode::BadRequest));
 

@@ -147,7 +147,8 @@ impl Lab {
     /// Reports a state of the latest command to a tag.
     fn report(&mut self, tag: &str, state: CommandState) {
         let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
-        let report = CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new() };
+        let report =
+            CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
         self.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("a report");
     }
 

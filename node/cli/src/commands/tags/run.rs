@@ -69,6 +69,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
         wait_ms_max: 0,
         actor: args.client.actor(),
         reason: args.reason,
+        messaging: Some(v1::Messaging { is_cast: level == WaitLevel::Committed, ..v1::Messaging::default() }),
     };
     let target = SelectTarget { id: &request.id, tag: &request.tag, value: request.value.clone(), actor: &request.actor };
     if !args.selection.select_and_confirm(&client, target).await? {

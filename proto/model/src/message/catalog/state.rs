@@ -190,6 +190,9 @@ messages! {
     no_named_arguments_with_select(tag) "{tag} has `select` or `safe`, so it takes no named arguments";
     deadline_too_far(tag, hours) "{tag}: the deadline is more than {hours} hours ahead";
     action_expired(tag) "{tag}: the deadline had passed when the action was committed";
+    deadlock(chain) "deadlock: {chain}";
+    message_lost(id, actor, tag, cause) "The message {id} from {actor} to {tag} is lost: {cause}";
+    assignment_refused(cause) "the action has run, but its result and its state are not stored: {cause}";
     too_many_actions(max, device) "{max} actions of {device} are outstanding";
     tag_removed(tag) "{tag}: the tag was removed from the site";
     unknown_command(id) "no command {id} is known";

@@ -12,7 +12,7 @@ use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
-use crate::{Machine, RequestOrigin};
+use crate::{ActionSender, Machine, RequestOrigin};
 use labkeeper_model::site::{SiteSpec, ValueType};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,7 @@ pub struct ActionRequest {
     pub deadline: Timestamp,
     /// The named arguments as a JSON object; empty for none.
     pub arguments: String,
+    pub sender: ActionSender,
 }
 
 impl Machine {
@@ -121,6 +122,9 @@ impl Machine {
             let message = msg!(action_expired, tag);
             return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
         }
+        if let Some(message) = self.find_deadlock(&request.sender, tag).filter(|_| !is_stop) {
+            return Err(rejected(ErrorCode::Deadlock, message));
+        }
         let is_device_action = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && record.tag.device() == tag.device();
         // Other actions must not crowd out a stop.
         if self.outstanding(tag.segment()).filter(is_device_action).filter(|record| !is_stop || record.tag == *tag).count() >= ACTIONS_MAX {
@@ -159,7 +163,7 @@ impl Machine {
             ramp_per_s: None,
             probe_before: None,
             dispatched_epoch: None,
-            call: ActionCall { arguments: request.arguments, ..ActionCall::default() },
+            call: ActionCall { arguments: request.arguments, sender: request.sender, ..ActionCall::default() },
         })
     }
 

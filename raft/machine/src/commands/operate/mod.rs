@@ -9,12 +9,14 @@
 //! ```
 
 mod action;
+mod actor;
 mod cancel;
 mod ramp;
 mod select;
 mod stop;
 
 pub use action::{ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest};
+pub use actor::{ActionSender, Assignment};
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};
 pub use select::{Selection, SelectionRequest};
 

@@ -371,6 +371,7 @@ fn report() -> BoxedStrategy<CommandReport> {
             error,
             probe_before: None,
             output: String::new(),
+            assignments: vec![],
         })
         .boxed()
 }

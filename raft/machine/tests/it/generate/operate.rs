@@ -21,7 +21,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         }),
         1 => (id(), tag(), user()).prop_map(|(id, tag, actor)| Operation::Deselect { id, tag }.into_command(RequestOrigin::new(actor, ""))),
         1 => (id(), tag(), option::of(value()), user(), text()).prop_map(|(id, tag, value, actor, reason)| {
-            let request = ActionRequest { id, tag, value, deadline: Timestamp(i64::MAX), arguments: String::new() };
+            let request = ActionRequest { id, tag, value, deadline: Timestamp(i64::MAX), arguments: String::new(), sender: labkeeper_machine::ActionSender::Client };
             Operation::Action(request).into_command(RequestOrigin::new(actor, reason))
         }),
         1 => (id(), user(), text()).prop_map(|(id, actor, reason)| Operation::Cancel { id }.into_command(RequestOrigin::new(actor, reason))),

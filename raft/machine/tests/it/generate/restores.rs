@@ -32,7 +32,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
     let state = prop_oneof![8 => Just(CommandState::Verified), 2 => Just(CommandState::Written), 1 => Just(CommandState::Failed)];
     let report = state.prop_map(|state| {
         let (id, epoch, time) = (ROW_IN_PROGRESS, Epoch(1), Timestamp(0));
-        let report = CommandReport { id, epoch, state, time, error: None, probe_before: None, output: String::new() };
+        let report = CommandReport { id, epoch, state, time, error: None, probe_before: None, output: String::new(), assignments: vec![] };
         LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }
     });
     prop_oneof![6 => start, 1 => cancel, 6 => report].boxed()

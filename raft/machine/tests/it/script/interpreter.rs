@@ -143,6 +143,7 @@ impl Interpreter {
                 error,
                 probe_before: args.key("mark").map(value),
                 output: String::new(),
+                assignments: vec![],
             })
         };
         command_pairs.map(report).collect()

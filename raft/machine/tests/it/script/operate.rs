@@ -27,6 +27,7 @@ pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCom
             value: args.arg(2).ok().map(value),
             deadline: offset(now, args.key("in").unwrap_or("10s"))?,
             arguments: String::new(),
+            sender: labkeeper_machine::ActionSender::Client,
         })
         .into_command(RequestOrigin::new(actor, reason)),
         "cancel" => Operation::Cancel { id: id(args.arg(1)?)? }.into_command(RequestOrigin::new(actor, reason)),

@@ -1,0 +1,140 @@
+//! The rules for actors, which are Python drivers without an instrument (ADR 0085). All of them need feature level 4.
+//!
+//! - An actor's state is the setpoints of its tags. The report that ends an action also stores what the action has assigned.
+//! - A call that would close a cycle of waiting actors is rejected.
+//! - A lost message raises `system/message-lost/DEVICE`.
+
+use crate::alarms::MESSAGE_LOST;
+use crate::commands::admission::invalid_value_error;
+use crate::reply::Effect;
+use crate::state::{CommandKind, Setpoint, TagCommand};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::Priority;
+use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Value, msg};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How the sender of an action waits for its outcome.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ActionSender {
+    /// A client, which is expected to follow the outcome.
+    #[default]
+    Client,
+    /// The sender does not wait, so only an alarm can report a failure.
+    Cast,
+    /// This actor runs nothing else until the action has ended, or until `wait` has passed.
+    Blocked { device: Name, wait: Duration },
+}
+
+/// A value that an action has assigned to a tag of its own device.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Assignment {
+    pub tag: Name,
+    pub value: Value,
+    /// The revision of the tag's setpoint when the action started.
+    pub revision: Revision,
+}
+
+impl Machine {
+    /// Returns whether a tag belongs to an actor, and the site's feature level has the rules for actors.
+    #[must_use]
+    pub fn is_actor_tag(&self, tag: &TagPath) -> bool {
+        self.feature_level() >= FeatureLevel::Four && self.site.tag(tag).is_some_and(|(device, _)| device.is_actor())
+    }
+
+    /// Stores all assignments of an action that has returned.
+    ///
+    /// # Errors
+    /// Returns why a tag does not accept its value. Nothing is stored then.
+    pub(crate) fn store_assignments(
+        &mut self,
+        id: &CommandId,
+        assignments: &[Assignment],
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Message> {
+        let Some(action) = self.commands.get(id).filter(|record| record.kind == CommandKind::Action).cloned() else { return Ok(()) };
+        let accepted = assignments.iter().map(|assignment| self.accept_assignment(&action, assignment)).collect::<Result<Vec<_>, _>>()?;
+        for ((tag, value), assignment) in accepted.into_iter().zip(assignments) {
+            let revision = self.setpoints.get(&tag).map_or(Revision(0), |setpoint| setpoint.revision);
+            if let Some(waiting) = self.outstanding_setpoint_command(&tag) {
+                // A setpoint that was committed during the action follows it, unless it can only expire.
+                if revision != assignment.revision && self.commands.get(&waiting).is_some_and(|record| record.deadline > self.time) {
+                    continue;
+                }
+                self.end_command(&waiting, CommandState::Superseded, (ErrorCode::Superseded, msg!(superseded_by, id)), effects);
+            }
+            let setpoint = Setpoint {
+                value,
+                revision: revision.next(),
+                command_id: *id,
+                actor: action.actor.clone(),
+                reason: action.reason.clone(),
+                state: CommandState::Verified,
+                time: self.new_setpoint_time(),
+            };
+            self.setpoints.insert(tag.clone(), Arc::new(setpoint));
+            self.end_drift(&tag, effects);
+            self.operate.ramps.remove(&tag);
+            effects.push(Effect::TagChanged { tag });
+        }
+        Ok(())
+    }
+
+    fn accept_assignment(&self, action: &TagCommand, assignment: &Assignment) -> Result<(TagPath, Value), Message> {
+        let unknown = || msg!(unknown_tag, assignment.tag);
+        let (name, device) = self.site.devices.get_key_value(action.tag.device()).ok_or_else(unknown)?;
+        let spec = device.tags.get(&assignment.tag).filter(|spec| spec.action.is_none()).ok_or_else(unknown)?;
+        let tag = TagPath::new(&device.segment, name, &assignment.tag);
+        let value = spec.accept(&assignment.value).map_err(|error| invalid_value_error(&tag, spec, &assignment.value, &error).1)?;
+        Ok((tag, value))
+    }
+
+    /// Returns the error for a call of `tag` whose actor already waits for the sender, directly or through other actors.
+    pub(super) fn find_deadlock(&self, sender: &ActionSender, tag: &TagPath) -> Option<Message> {
+        let ActionSender::Blocked { device: caller, .. } = sender else { return None };
+        let waits: Vec<(&Name, &TagPath)> =
+            self.commands.all_outstanding().filter_map(|record| Some((self.blocked_actor(record)?, &record.tag))).collect();
+        let mut visited = BTreeSet::new();
+        let mut chains = VecDeque::from([(tag, format!("{caller} -> {tag}"))]);
+        while let Some((last, chain)) = chains.pop_front() {
+            if last.device() == caller.as_str() {
+                return Some(msg!(deadlock, chain));
+            }
+            if visited.insert(last.device()) {
+                let calls = waits.iter().filter(|(actor, _)| actor.as_str() == last.device());
+                chains.extend(calls.map(|(_, next)| (*next, format!("{chain} -> {next}"))));
+            }
+        }
+        None
+    }
+
+    /// Returns the actor that still waits for a command. A takeover ends the process that was waiting.
+    fn blocked_actor<'a>(&self, record: &'a TagCommand) -> Option<&'a Name> {
+        let ActionSender::Blocked { device, wait } = &record.call.sender else { return None };
+        let (_, sent) = *record.steps.first()?;
+        let owned_since = self.stored_ownership(self.site.devices.get(device)?.segment.as_str()).since;
+        let has_returned = record.state() == CommandState::Written;
+        (!has_returned && owned_since <= sent && self.time < sent.saturating_add(*wait)).then_some(device)
+    }
+
+    /// Raises the alarm for an accepted cast that has failed, and for any action that has expired in an actor's mailbox.
+    pub(crate) fn raise_if_message_lost(&mut self, id: &CommandId, effects: &mut Vec<Effect>) {
+        let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Action && record.accepted.is_some()) else {
+            return;
+        };
+        let is_cast = record.call.sender == ActionSender::Cast;
+        let is_lost = match record.state() {
+            CommandState::Expired => is_cast || self.is_actor_tag(&record.tag),
+            CommandState::Failed | CommandState::VerifyFailed => is_cast,
+            CommandState::Cancelled => is_cast && self.site.tag(&record.tag).is_none(),
+            _ => false,
+        };
+        let Some((_, cause)) = record.error.as_ref().filter(|_| is_lost) else { return };
+        let text = msg!(message_lost, record.id, record.actor, record.tag, cause);
+        let Some(alarm) = AlarmId::parse(&format!("system/{MESSAGE_LOST}/{}", record.tag.device())) else { return };
+        // Each loss is a new occurrence with its own text.
+        self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
+        self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+    }
+}
