@@ -172,8 +172,8 @@ impl HistoryFollower {
         let mut count = 0;
         let is_wanted = |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
         let site = self.cluster.read(|machine| machine.site().clone());
-        self.recorder.read_unsent(batch, position_ms, &site, is_wanted, |series_info, samples| {
-            let run = sample_run(&series_info, samples);
+        self.recorder.read_resumed(batch, position_ms, &site, is_wanted, |series_info, mut samples, sent| {
+            let run = sample_run(&series_info, samples.split_off(sent));
             count += run.rows.len();
             buffered.push((series_info.tag.to_owned(), run));
             if count >= BUFFERED_MAX {

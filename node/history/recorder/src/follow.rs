@@ -187,14 +187,10 @@ impl FollowBatch {
         base_segment(&self.segment) != self.segment
     }
 
-    /// Returns the time up to which the consumer already has this batch's samples of a series, because a file yields whole chunks.
-    /// `position_ms` is the time of the consumer's position. Returns `None` if the batch is not read from a file.
+    /// Returns whether the batch starts with samples that the consumer already has, because a file yields whole chunks.
     #[must_use]
-    pub fn sent_until_ms(&self, series: &str, position_ms: i64) -> Option<i64> {
-        let BatchSource::File { file, started, .. } = &self.source else { return None };
-        let Some((chunk, next)) = *started else { return Some(i64::MIN) };
-        let tag = series.split_once('/').map_or(series, |(_, tag)| tag);
-        Some(file.footer().chunks[chunk].1.block_ends.last_before(tag, next).unwrap_or(position_ms))
+    pub fn overlaps_position(&self) -> bool {
+        matches!(self.source, BatchSource::File { started: Some(_), .. })
     }
 
     fn read(

@@ -139,16 +139,7 @@ fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
     node.compact(&disk, DAY + 4_000).expect("disk space");
     node.recorder.head.write().evict(0);
     for (last, (next, position_ms)) in consumers {
-        let (mut positions, mut seconds) = (Positions::from([(stream(7), next)]), Vec::<i64>::new());
-        while let Some(batch) = node.recorder.next_batches(&positions).expect("readable").pop() {
-            let consume = |info: SeriesInfo<'_>, samples: Vec<TimedValue>| {
-                let sent_ms = batch.sent_until_ms(info.tag, position_ms).expect("a batch from a file");
-                seconds.extend(samples.iter().filter(|(time, _)| *time > sent_ms).map(|(time, _)| time / 1_000));
-                Ok(())
-            };
-            node.recorder.read_batch(&batch, |tag| tag.ends_with("level"), consume).expect("readable");
-            positions.extend(batch.positions);
-        }
+        let seconds = resume(&node, (Positions::from([(stream(7), next)]), Some(position_ms)));
         assert_eq!(seconds, (last + 1..605).collect::<Vec<_>>());
     }
 }
@@ -157,11 +148,11 @@ fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
 fn resume(node: &TestNode, (mut positions, mut position_ms): (Positions, Option<i64>)) -> Vec<i64> {
     let mut seconds = vec![];
     while let Some(batch) = node.recorder.next_batches(&positions).expect("readable").pop() {
-        let consume = |_: SeriesInfo<'_>, samples: Vec<TimedValue>| {
-            seconds.extend(samples.iter().map(|(time, _)| time / 1_000));
+        let consume = |_: SeriesInfo<'_>, samples: Vec<TimedValue>, sent: usize| {
+            seconds.extend(samples[sent..].iter().map(|(time, _)| time / 1_000));
             Ok(())
         };
-        node.recorder.read_unsent(&batch, position_ms, &site(), |tag| tag.ends_with("level"), consume).expect("readable");
+        node.recorder.read_resumed(&batch, position_ms, &site(), |tag| tag.ends_with("level"), consume).expect("readable");
         position_ms = Some(batch.until_ms);
         positions.extend(batch.positions);
     }

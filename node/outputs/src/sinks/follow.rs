@@ -10,6 +10,7 @@ use labkeeper_history::series::Series;
 use labkeeper_history::sources::Positions;
 use labkeeper_host::clock;
 use labkeeper_model::Selector;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_recorder::{FollowBatch, Recorder, TimedValue};
 use std::io;
 use std::sync::Arc;
@@ -68,27 +69,34 @@ fn set_progress(sink: &Sink, positions: &Positions, until_ms: i64) {
 pub(super) struct SampleReader {
     recorder: Arc<Recorder>,
     selectors: Vec<Selector>,
+    site: Arc<SiteSpec>,
 }
 
 impl SampleReader {
     pub(super) fn new(sink: &Sink) -> Self {
         let selectors = sink.spec.tags.iter().filter_map(|glob| Selector::parse(glob).ok()).collect();
-        Self { recorder: sink.recorder.clone(), selectors }
+        Self { recorder: sink.recorder.clone(), selectors, site: sink.cluster.read(|machine| machine.site().clone()) }
     }
 
-    /// Passes the samples of each selected tag to `consume`, one tag at a time.
+    /// Passes the samples of each selected tag to `consume`, one tag at a time. It also passes the number of leading samples that a target
+    /// at `position_ms` already has.
     ///
     /// # Errors
     /// See [`Recorder::read_batch`].
-    pub(super) fn read(&self, batch: &FollowBatch, mut consume: impl FnMut(&str, Vec<TimedValue>) -> io::Result<()>) -> io::Result<()> {
+    pub(super) fn read(
+        &self,
+        batch: &FollowBatch,
+        position_ms: Option<i64>,
+        mut consume: impl FnMut(&str, Vec<TimedValue>, usize) -> io::Result<()>,
+    ) -> io::Result<()> {
         let is_selected = |tag: &str| {
             // Selecting a tag also selects its setpoint.
             let matches_selector = |series: Series| self.selectors.iter().any(|selector| selector.matches(&series.tag));
             self.selectors.is_empty() || Series::parse(tag).is_ok_and(matches_selector)
         };
-        self.recorder.read_batch(batch, is_selected, |source, samples| {
+        self.recorder.read_resumed(batch, position_ms, &self.site, is_selected, |source, samples, sent| {
             // Imports and the files of version 0.2 can have values in bad samples.
-            consume(source.tag, samples.into_iter().map(|(time_ms, value)| (time_ms, value.without_bad_value())).collect())
+            consume(source.tag, samples.into_iter().map(|(time_ms, value)| (time_ms, value.without_bad_value())).collect(), sent)
         })
     }
 }

@@ -51,8 +51,8 @@ pub(super) struct BatchOrigin {
     pub(super) stream: StreamId,
     /// The NATS sequence number at this history stream's last checkpoint. Later messages contain samples of this batch.
     pub(super) checkpoint_sequence: u64,
-    /// The time up to which samples in this batch may have been sent already. A batch read from a file contains whole chunks.
-    pub(super) overlap_until_ms: Option<i64>,
+    /// Whether the batch also has samples from before that checkpoint. A batch read from a file contains whole chunks.
+    pub(super) overlaps_checkpoint: bool,
     /// Imported samples are not in time order, so all of them are sent.
     pub(super) is_imported: bool,
 }
@@ -98,7 +98,7 @@ impl PublishedMessages {
         }
     }
 
-    /// Builds the messages for a tag's samples that are not yet in the NATS stream. `bytes_max` is the server's payload limit.
+    /// Builds the messages for a tag's samples. `bytes_max` is the server's payload limit.
     ///
     /// # Errors
     /// Fails if a single sample exceeds `bytes_max`.
@@ -109,11 +109,10 @@ impl PublishedMessages {
         samples: &[TimedValue],
         bytes_max: usize,
     ) -> Result<Vec<Message>, String> {
-        let sent_until_ms = self.sent_until_ms(origin, subject);
         let mut messages = vec![];
         let mut payload = String::new();
         let mut until_ms = 0;
-        for (time_ms, stored) in samples.iter().filter(|(time_ms, _)| sent_until_ms.is_none_or(|sent_until_ms| *time_ms > sent_until_ms)) {
+        for (time_ms, stored) in samples {
             let number = stored.as_number();
             // JSON has no number for infinity.
             let infinity = number.filter(|number| number.is_infinite()).map(|number| if number > 0.0 { "Infinity" } else { "-Infinity" });
@@ -150,17 +149,14 @@ impl PublishedMessages {
         Message { subject: subject.to_owned(), payload: payload + "]", marker, sequence }
     }
 
-    /// Returns the time up to which the stream already has this batch's samples for a subject.
-    fn sent_until_ms(&self, origin: &BatchOrigin, subject: &str) -> Option<i64> {
-        match self.last.get(subject) {
-            _ if origin.is_imported => None,
-            Some(last)
-                if last.stream == origin.stream && (last.sequence > origin.checkpoint_sequence || origin.overlap_until_ms.is_some()) =>
-            {
-                Some(last.until_ms)
-            }
-            _ => origin.overlap_until_ms,
+    /// Returns how many leading samples the NATS stream already has. Returns `None` if the subject's last message does not show that.
+    pub(super) fn count_sent(&self, origin: &BatchOrigin, subject: &str, samples: &[TimedValue]) -> Option<usize> {
+        if origin.is_imported {
+            return Some(0);
         }
+        let last = self.last.get(subject).filter(|last| last.stream == origin.stream)?;
+        let is_in_batch = last.sequence > origin.checkpoint_sequence || origin.overlaps_checkpoint;
+        Some(samples.iter().take_while(|(time_ms, _)| is_in_batch && *time_ms <= last.until_ms).count())
     }
 }
 

@@ -9,7 +9,7 @@ fn stream(epoch: u64) -> StreamId {
 }
 
 fn origin(epoch: u64, checkpoint_sequence: u64) -> BatchOrigin {
-    BatchOrigin { stream: stream(epoch), checkpoint_sequence, overlap_until_ms: None, is_imported: false }
+    BatchOrigin { stream: stream(epoch), checkpoint_sequence, overlaps_checkpoint: false, is_imported: false }
 }
 
 fn samples(times: &[i64]) -> Vec<TimedValue> {
@@ -18,7 +18,8 @@ fn samples(times: &[i64]) -> Vec<TimedValue> {
 
 /// Submits samples with these timestamps, in milliseconds, and returns the timestamps that are sent.
 fn sent(published: &mut PublishedMessages, batch_origin: &BatchOrigin, times: &[i64]) -> Vec<usize> {
-    let messages = published.build_messages(batch_origin, SUBJECT, &samples(times), 10_000).expect("the samples fit");
+    let known = published.count_sent(batch_origin, SUBJECT, &samples(times)).unwrap_or(0);
+    let messages = published.build_messages(batch_origin, SUBJECT, &samples(&times[known..]), 10_000).expect("the samples fit");
     let samples = messages.iter().flat_map(|message| {
         serde_json::from_str::<Vec<serde_json::Value>>(&message.payload).expect("JSON").into_iter().map(|sample| sample["time"].to_string())
     });
@@ -70,12 +71,12 @@ fn resumed_sink_sends_only_missing_samples() {
 #[test]
 fn samples_read_again_from_a_file_are_not_resent() {
     let mut published = PublishedMessages::default();
-    let from_file = |epoch, until_ms| BatchOrigin { overlap_until_ms: Some(until_ms), ..origin(epoch, 9) };
+    let from_file = || BatchOrigin { overlaps_checkpoint: true, ..origin(7, 9) };
     assert_eq!(sent(&mut published, &origin(7, 0), &[1, 2, 5]), [1, 2, 5]);
-    assert_eq!(sent(&mut published, &from_file(7, 7), &[1, 2, 5, 6, 8]), [6, 8], "6 was recorded only when 8 was read");
+    assert_eq!(sent(&mut published, &from_file(), &[1, 2, 5, 6, 8]), [6, 8], "6 was recorded only when 8 was read");
     assert_eq!(sent(&mut published, &origin(8, 1), &[9]), [9]);
-    assert_eq!(sent(&mut published, &from_file(7, 8), &[1, 2, 5, 6, 8, 10]), [10]);
-    let imported = BatchOrigin { is_imported: true, ..from_file(7, 8) };
+    assert_eq!(published.count_sent(&from_file(), SUBJECT, &samples(&[1, 2, 5, 6, 8, 10])), None, "the recorder's count applies");
+    let imported = BatchOrigin { is_imported: true, ..from_file() };
     assert_eq!(sent(&mut published, &imported, &[1, 20]), [1, 20]);
 }
 

@@ -246,9 +246,9 @@ impl<'s> JetStreamTarget<'s> {
         let Some(stream) = batch.positions.keys().next_back().cloned() else { return Ok(()) };
         let position = self.positions.get(&stream);
         let position_ms = position.map(|position| position.until_unix_ms);
-        let mut origin = BatchOrigin {
+        let origin = BatchOrigin {
             checkpoint_sequence: position.map_or(0, |position| position.sequence),
-            overlap_until_ms: None,
+            overlaps_checkpoint: batch.overlaps_position(),
             is_imported: batch.is_imported(),
             stream,
         };
@@ -258,9 +258,10 @@ impl<'s> JetStreamTarget<'s> {
         let bytes_max = self.bytes_max;
         let mut published = std::mem::take(&mut self.published);
         let reading = spawn_blocking(move || {
-            reader.read(&batch, |tag, samples| {
-                origin.overlap_until_ms = position_ms.and_then(|position_ms| batch.sent_until_ms(tag, position_ms));
-                let messages = published.build_messages(&origin, &subject(&prefix, tag), &samples, bytes_max).map_err(io::Error::other)?;
+            reader.read(&batch, position_ms, |tag, samples, sent| {
+                let subject = subject(&prefix, tag);
+                let sent = published.count_sent(&origin, &subject, &samples).unwrap_or(sent);
+                let messages = published.build_messages(&origin, &subject, &samples[sent..], bytes_max).map_err(io::Error::other)?;
                 messages.into_iter().try_for_each(|message| sender.blocking_send(message)).map_err(|_| io::ErrorKind::BrokenPipe.into())
             })?;
             Ok::<_, io::Error>((published, batch))

@@ -217,7 +217,8 @@ async fn upsert_samples(sink: &Sink, transaction: &Transaction<'_>, batches: Vec
         let send = |columns: Columns| sender.blocking_send(columns).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe));
         let mut columns = Columns::default();
         for batch in &batches {
-            reader.read(batch, |tag, samples| {
+            // The table's key removes the samples that a file repeats.
+            reader.read(batch, None, |tag, samples, _| {
                 for sample in &samples {
                     columns.push(tag, sample);
                     if columns.is_full() {

@@ -1,4 +1,4 @@
-//! Omits the samples that a consumer already has, when it continues a chunk from a file. A file does not show which record a row came from.
+//! Finds the samples that a consumer already has, when it continues a chunk from a file. A file does not show which record a row came from.
 //!
 //! The consumer has the rows before the time of its position, except the last one if the recording filter still held that back.
 
@@ -12,21 +12,21 @@ use std::io;
 use std::time::Duration;
 
 impl Recorder {
-    /// Like [`Self::read_batch`], without the samples that a consumer has. `position_ms` is the time of its position in the batch's stream.
-    /// `site` has the recording settings of the tags.
+    /// Like [`Self::read_batch`], and also passes the number of leading samples that the consumer already has. `position_ms` is the time of
+    /// its position in the batch's stream. `site` has the recording settings of the tags.
     ///
     /// # Errors
     /// Same as [`Self::read_batch`].
-    pub fn read_unsent(
+    pub fn read_resumed(
         &self,
         batch: &FollowBatch,
         position_ms: Option<i64>,
         site: &SiteSpec,
         is_wanted: impl Fn(&str) -> bool,
-        mut consume: impl FnMut(SeriesInfo<'_>, Vec<TimedValue>) -> io::Result<()>,
+        mut consume: impl FnMut(SeriesInfo<'_>, Vec<TimedValue>, usize) -> io::Result<()>,
     ) -> io::Result<()> {
         let (Some(position_ms), BatchSource::File { file, started: Some((index, next)), .. }) = (position_ms, &batch.source) else {
-            return self.read_batch(batch, is_wanted, consume);
+            return self.read_batch(batch, is_wanted, |info, samples| consume(info, samples, 0));
         };
         let chunk = &file.footer().chunks[*index].1;
         let from_ms = position_ms.saturating_sub(longest_sample_interval_ms(site));
@@ -39,7 +39,7 @@ impl Recorder {
             let pieces = parts.iter().flat_map(|part| &part.pieces).filter(|piece| piece.rows.rollups.is_empty());
             pieces.filter_map(|piece| samples_of(&piece.rows).pop()).max_by_key(|(time_ms, _)| *time_ms)
         };
-        self.read_batch(batch, is_wanted, |info, mut samples| {
+        self.read_batch(batch, is_wanted, |info, samples| {
             let name = info.tag.split_once('/').map_or(info.tag, |(_, name)| name);
             let block_end_ms = chunk.block_ends.last_before(name, *next);
             // A sample from the position's own millisecond may have arrived after that round, so it is repeated instead of lost.
@@ -53,7 +53,7 @@ impl Recorder {
             {
                 sent -= 1;
             }
-            consume(info, samples.split_off(sent))
+            consume(info, samples, sent)
         })
     }
 }
