@@ -44,7 +44,8 @@ pub(super) struct TagState {
     pub is_readable: bool,
     /// Whether the tag is read only on request. Its samples then do not show whether the device currently delivers values.
     pub is_on_request: bool,
-    pub valid: Option<Limits>,
+    /// This and the other rare parts are boxed, to keep the state of most tags small.
+    pub valid: Option<Box<Limits>>,
     /// The tag's own `max_age`.
     pub max_age: Option<Duration>,
     /// Gives an age to a polled value without a time. Set if the tag has its own `max_age`.
@@ -63,7 +64,7 @@ pub(super) struct TagState {
     /// The last pushed reading, and when it arrived.
     pub pushed: Option<Box<(Reading, Instant)>>,
     /// The last timestamp from the device, and its age on arrival.
-    pub arrival_age: (Timestamp, Duration),
+    pub arrival_age: Option<Box<(Timestamp, Duration)>>,
     /// A different value was commanded after the last push, so the pushed value cannot confirm a command.
     pub is_superseded: bool,
     /// The tag, or a tag that it verifies, was written after the last reading.
@@ -90,10 +91,11 @@ impl TagState {
 
     /// Returns the age of a value with a timestamp. The site time counts only on arrival, so a later correction does not age the value.
     fn age_of(&mut self, time: Timestamp, since_arrival: Duration, now: Timestamp) -> Duration {
-        if since_arrival.is_zero() || self.arrival_age.0 != time {
-            self.arrival_age = (time, now.saturating_since(time).saturating_sub(since_arrival));
+        let arrival_age = self.arrival_age.get_or_insert_with(|| Box::new((Timestamp(i64::MIN), Duration::MAX)));
+        if since_arrival.is_zero() || arrival_age.0 != time {
+            **arrival_age = (time, now.saturating_since(time).saturating_sub(since_arrival));
         }
-        self.arrival_age.1.saturating_add(since_arrival)
+        arrival_age.1.saturating_add(since_arrival)
     }
 
     /// Returns how long a polled value without a time has stayed the same, if the tag has its own `max_age`.
@@ -175,7 +177,8 @@ impl DeviceValues {
     /// Stores a value of the given age. Returns its quality and a message if the quality is not good.
     fn store_value(&mut self, tag: usize, value: Value, age: Option<Duration>) -> Option<(Quality, String)> {
         let tag = &mut self.tags[tag];
-        let outside = tag.valid.filter(|valid| value.as_f64().is_some_and(|number| number < valid.min || number > valid.max));
+        let outside =
+            tag.valid.as_deref().copied().filter(|valid| value.as_f64().is_some_and(|number| number < valid.min || number > valid.max));
         tag.last.value = Some(value);
         let (owner, max_age) = tag.max_age.map_or(("device", self.max_age), |max_age| ("tag", max_age));
         match (age, outside) {

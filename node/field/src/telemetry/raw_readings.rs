@@ -110,14 +110,16 @@ impl RawReadings {
 
     /// Changes to the tags of a new configuration. A remaining tag keeps its entry, and also its readings if they are still valid.
     pub fn reconfigure(&self, site: &SiteSpec, segment: &str, is_valid: impl Fn(&TagPath) -> bool) {
-        let mut tags = BTreeMap::new();
+        let mut tags = vec![];
         for (path, ..) in site.tags().filter(|(path, _, tag)| path.segment() == segment && tag.access.is_readable()) {
             let shared = self.tag(&path).unwrap_or_default();
             if !is_valid(&path) {
                 shared.lock().readings = TagReadings::default();
             }
-            tags.insert(path, shared);
+            tags.push((path, shared));
         }
+        // A map that is built at once fills its nodes. Inserting in order would leave them half empty.
+        let tags = tags.into_iter().collect();
         *self.tags.write() = tags;
     }
 

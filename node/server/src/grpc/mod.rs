@@ -7,6 +7,7 @@ pub(crate) mod method;
 mod offload;
 mod peer;
 pub(crate) mod pre_encoded;
+mod reflection;
 pub(crate) mod streams;
 mod web;
 
@@ -18,8 +19,8 @@ use futures::future::BoxFuture;
 use labkeeper_api::services::Services;
 use labkeeper_api::status::StatusSource;
 use labkeeper_keys::Port;
+use labkeeper_proto::Call;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
-use labkeeper_proto::{Call, DESCRIPTORS};
 use labkeeper_raft::network::MESSAGE_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,13 +64,6 @@ pub fn serve(services: Services, port: Port, clients: Handle, stop: Cancellation
 async fn serve_all(services: Services, port: Port, clients: Handle, stop: CancellationToken) -> Result<(), String> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_task = tokio::spawn(report_health(health, services.status.clone(), stop.clone()));
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let reflection_v1 = reflection().build_v1().map_err(|error| error.to_string())?;
-    let reflection_v1alpha = reflection().build_v1alpha().map_err(|error| error.to_string())?;
     let auth = services.cluster.auth().clone();
     let incoming = port.try_filter_map(|connection| {
         std::future::ready(Ok(services.cluster.auth().accept_connection(connection, false).map(YieldingStream::new)))
@@ -84,8 +78,6 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .layer(tower::layer::layer_fn(move |services| AuthService { auth: auth.clone(), clients: clients.clone(), services }))
         .add_routes(client_routes(&Arc::new(services.clone())))
         .add_service(health_service.accept_compressed(Gzip))
-        .add_service(reflection_v1.accept_compressed(Gzip))
-        .add_service(reflection_v1alpha.accept_compressed(Gzip))
         .add_service(services.cluster.service())
         .add_service(peer)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
@@ -94,7 +86,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
     served.map_err(|error| error.to_string())
 }
 
-/// Routes each call of the table to its method.
+/// Routes each call of the table to its method, and adds reflection.
 fn client_routes(services: &Arc<Services>) -> Routes {
     let mut router = Routes::default().into_axum_router();
     for &call in Call::ALL {
@@ -103,7 +95,7 @@ fn client_routes(services: &Arc<Services>) -> Routes {
         let serve = move |request: axum::extract::Request| (method.serve)(services.clone(), bytes_max, request.map(Body::new));
         router = router.route_service(call.path(), service_fn(serve));
     }
-    router.into()
+    reflection::add_routes(router).into()
 }
 
 fn message_bytes_max(call: Call) -> usize {
