@@ -7,7 +7,7 @@
 
 use labkeeper_config::{ConfigError, as_clause};
 use labkeeper_host::StartError;
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, Value};
 use labkeeper_proto::v1;
 use serde::Serialize;
 use std::fmt;
@@ -76,12 +76,16 @@ impl CliError {
         Self { text: format!("{}; {hint}", self.text), ..self }
     }
 
-    /// Suggests `--text` if a text tag has refused a value that looks like a number or a boolean. It recognizes the wording of
-    /// `value_wrong_type`.
+    /// Says how to type a value that was parsed as the wrong type. It recognizes the names of the types, which no rewording changes.
     #[must_use]
     pub(super) fn with_text_hint(self) -> Self {
-        if self.has_code(ErrorCode::WrongType) && self.text.contains("the tag takes string") {
+        if !self.has_code(ErrorCode::WrongType) {
+            return self;
+        }
+        if self.text.contains("string(") {
             self.with_hint("add --text to send the value as you typed it")
+        } else if self.text.contains(Value::Text(String::new()).kind()) && !self.text.contains("bool") {
+            self.with_hint("write a number with a decimal point and without a unit, such as 12.5")
         } else {
             self
         }
@@ -161,9 +165,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_text_tag_gets_the_hint_about_text() {
-        let has_hint = |message: &str| CliError::failed(ErrorCode::WrongType, message).with_text_hint().text.contains("--text");
-        assert_eq!(["the tag takes string(250), not an integer", "the tag takes f32, not a text"].map(has_hint), [true, false]);
+    fn hint_about_a_wrong_type_fits_the_tag() {
+        let hints = |(expected, got): (&str, Value)| {
+            let message = labkeeper_model::msg!(value_wrong_type, expected, got.kind());
+            let text = CliError::failed(ErrorCode::WrongType, message.as_str()).with_text_hint().text;
+            (text.contains("--text"), text.contains("decimal point"))
+        };
+        let cases = [("string(250)", Value::I64(1)), ("f32", Value::Text("12,5".into())), ("bool", Value::Text("open".into()))];
+        assert_eq!(cases.map(hints), [(true, false), (false, true), (false, false)]);
     }
 
     #[test]
