@@ -23,7 +23,7 @@ use crate::source::{Table, TomlSource};
 use crate::values::InvalidValue;
 use labkeeper_model::site::keys::{self, Case, Section};
 use labkeeper_model::site::{EpicsPublish, Problem, PublishSpec, SiteSpec, check};
-use labkeeper_model::{ErrorCode, Name};
+use labkeeper_model::{ErrorCode, Name, TagPath};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -84,6 +84,10 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
         let prefix = format!("{key}.");
         invalid_keys.contains(&key) || invalid_keys.range(prefix.clone()..).next().is_some_and(|invalid| invalid.starts_with(&prefix))
     };
+    let is_omitted = |tag: TagPath| {
+        let path = ["devices", tag.device(), "tags", tag.tag()].map(str::to_owned);
+        site.tag(&tag).is_none() && is_invalid(if site.devices.contains_key(tag.device()) { &path } else { &path[..2] })
+    };
     // An expression would treat an unparsable tag as missing, so expressions are checked only if there are no parse errors.
     let expressions = if invalid_keys.is_empty() { labkeeper_expression::check_site(site) } else { vec![] };
     for problem in
@@ -99,7 +103,8 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
             ["devices", _, "tags", _, ..] => is_invalid(&path[..4]),
             _ => is_invalid(path),
         };
-        if !is_follow_on {
+        let names_omitted_tag = problem.message.split(' ').filter_map(|word| TagPath::parse(word).ok()).any(is_omitted);
+        if !is_follow_on && !names_omitted_tag {
             // The remedy cannot depend on the unit without changing what older feature levels store, so the hint is added here.
             let mixes_powers = problem.remedy == labkeeper_model::msg!(use_same_dimension) && problem.message.contains('^');
             let hint = if mixes_powers { ", or write a polynomial with number(x, UNIT)" } else { "" };
