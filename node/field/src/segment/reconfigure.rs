@@ -91,7 +91,8 @@ impl<'s> ChangedInputs<'s> {
     }
 }
 
-/// Removes the settings that do not affect control: descriptions, display settings, alarms, recording and former tag names.
+/// Removes the settings that do not affect control: descriptions, display settings, alarms, recording, former tag names and the simulated
+/// model.
 fn control_config(mut device: DeviceSpec) -> DeviceSpec {
     for tag in device.tags.values_mut() {
         tag.description.clear();
@@ -102,7 +103,7 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.record = None;
         tag.was.clear();
     }
-    DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, ..device }
+    DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, simulate: None, ..device }
 }
 
 fn gate(device: &DeviceSpec) -> Option<&str> {
@@ -149,6 +150,7 @@ mod tests {
                 TagDisplay { title: "Valve".into(), digits: Some(3), bool_labels, ..TagDisplay::default() };
         };
         assert_eq!(effect_of(change), (true, true));
+        assert_eq!(effect_of(|plug| plug.simulate = Some("bank".into())), (true, true));
     }
 
     #[test]
