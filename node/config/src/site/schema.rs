@@ -133,6 +133,9 @@ fn property(key: &Key, case: &Case, required: Required) -> Value {
         schema["x-minimum-ms"] = json!(limits.start().as_millis());
         schema["x-maximum-ms"] = json!(limits.end().as_millis());
     }
+    if key.is_not_negative {
+        schema["minimum"] = json!(0);
+    }
     match key.default_text {
         Some(text) => description = format!("{description} Default: {}.", without_links(text)),
         None if let Some(default) = default(key) => schema["default"] = default,

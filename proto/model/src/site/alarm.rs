@@ -152,7 +152,7 @@ keys! {
         pub priority: Priority = Priority::Medium => "priority": keyword(&Priority::ALL).required("\"high\""),
         /// How far the value must return past a limit before the alarm clears. It is in the tag's unit, or in units per second for a rate.
         /// It applies to each limit separately.
-        pub deadband: f64 => "deadband": number().omitted_if_zero(),
+        pub deadband: f64 => "deadband": number().not_negative().omitted_if_zero(),
         /// How long the condition must last before the alarm is raised. Use it to ignore brief conditions.
         pub on_delay: Duration => "on_delay": duration().at_most(DELAY_MAX),
         /// How long the condition must be absent before the alarm clears. Use it to keep brief conditions visible, and against chatter.

@@ -53,12 +53,12 @@ keys! {
         /// A readable tag of the same device that shows the effect. It can be the tag itself.
         pub readback: Name = placeholder() => "readback": name().required("\"the tag that shows the effect\""),
         /// The largest absolute difference that counts as equal, in the tag's unit.
-        pub tolerance: f64 => "tolerance": number().required("0.05"),
+        pub tolerance: f64 => "tolerance": number().not_negative().required("0.05"),
         /// How long to wait for the `readback` tag to match the written value. With `done`, the default is 1 h.
         pub timeout: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
             => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
         /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The larger of the two tolerances applies.
-        pub relative: f64 => "relative": number().omitted_if_zero(),
+        pub relative: f64 => "relative": number().not_negative().omitted_if_zero(),
     }
 }
 
@@ -135,7 +135,7 @@ keys! {
         pub every: Duration = Duration::from_secs(60)
             => "every": duration().between(check::tag::RECORD_EVERY_MIN, INTERVAL_MAX).always_written(),
         /// Only changes larger than this are recorded, in the tag's unit.
-        pub deadband: f64 => "deadband": number().always_written(),
+        pub deadband: f64 => "deadband": number().not_negative().always_written(),
     }
 }
 
@@ -165,7 +165,7 @@ keys! {
         pub offset: f64 => "offset": number(),
         /// The smallest change that is sent to clients, in the tag's unit. It does not affect the history, interlocks, alarms or computed
         /// tags.
-        pub deadband: f64 => "deadband": number(),
+        pub deadband: f64 => "deadband": number().not_negative(),
         /// A setpoint outside this [range](tags.md#ranges) is refused. Default: the range of the type
         pub limits: Option<Limits> => "limits": table(&RANGE),
         /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
@@ -198,7 +198,7 @@ keys! {
         /// is long enough, such as `"2m"`.
         pub two_person: bool => "two_person": flag(),
         /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps), in units per second.
-        pub ramp_per_s: Option<f64> => "ramp": number(),
+        pub ramp_per_s: Option<f64> => "ramp": number().not_negative(),
         // `None` disables recording.
         /// `false` records nothing. A table sets `every` and `deadband`.
         pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),

@@ -19,13 +19,13 @@ keys! {
             => "limit": number().required("30.0").when(|case| matches!(&*case.type_name, "hihi" | "hi" | "lo" | "lolo" | "deviation")),
         levels: Levels => "..": group(&super::alarm::LEVELS).when(|case| case.type_name == "levels"),
         /// The largest allowed rate, in units per second.
-        per_s: f64 => "per_s": number().required("0.5").when(|case| case.type_name == "rate"),
+        per_s: f64 => "per_s": number().not_negative().required("0.5").when(|case| case.type_name == "rate"),
         /// The window over which the rate is measured.
         over: Duration => "over": duration().between(MILLISECOND, DELAY_MAX).required("\"10s\"").when(|case| case.type_name == "rate"),
         /// The value that raises the alarm.
         value: Option<Value> => "value": value().required("true").when(|case| case.type_name == "equals"),
         /// The largest allowed difference from the written value.
-        tolerance: f64 => "tolerance": number().required("0.5").when(|case| case.type_name == "discrepancy"),
+        tolerance: f64 => "tolerance": number().not_negative().required("0.5").when(|case| case.type_name == "discrepancy"),
         /// How long the value may differ after a write.
         settle: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
             => "settle": duration().between(MILLISECOND, INTERVAL_MAX).always_written().when(|case| case.type_name == "discrepancy"),

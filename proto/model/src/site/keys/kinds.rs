@@ -74,6 +74,7 @@ impl<A> Declaration<A> {
             default_text: None,
             example: None,
             limits: None,
+            is_not_negative: false,
             written: Written::UnlessDefault,
             has_header: false,
             is_external: false,
@@ -97,6 +98,11 @@ impl<A> Declaration<A> {
 
     pub(crate) fn at_most(self, max: Duration) -> Self {
         self.between(Duration::ZERO, max)
+    }
+
+    /// Says that a rule in `check` refuses a negative number.
+    pub(crate) fn not_negative(self) -> Self {
+        Self { key: Key { is_not_negative: true, ..self.key }, ..self }
     }
 
     /// Makes the key unknown to other drivers.

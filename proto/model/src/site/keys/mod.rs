@@ -95,6 +95,8 @@ pub struct Key {
     pub example: Option<&'static str>,
     /// The allowed range of a duration.
     pub limits: Option<RangeInclusive<Duration>>,
+    /// Whether a rule in `check` refuses a negative number.
+    pub is_not_negative: bool,
     pub written: Written,
     /// Whether the key's table is written under a header of its own, instead of inline.
     pub has_header: bool,
