@@ -8,6 +8,8 @@ import socket
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
+from ._dev_port import find_port
+
 if TYPE_CHECKING:
     import ssl
 
@@ -27,7 +29,7 @@ BACKLOG_BYTES_MAX = 16 << 20
 
 class Settings:
     def __init__(self, endpoints: Endpoints, actor: str | None, token: str | None, ca: File | None) -> None:
-        configured = os.environ.get("LABKEEPER_ENDPOINTS") or f"127.0.0.1:{PORT_DEFAULT}" if endpoints is None else endpoints
+        configured = _default_endpoints() if endpoints is None else endpoints
         self.endpoints = [
             _endpoint(text) for text in (configured.split(",") if isinstance(configured, str) else configured) if text.strip()
         ]
@@ -65,6 +67,10 @@ class Settings:
         if self.token and self.tls is None and not re.fullmatch(r"localhost|::1|127(\.\d+){3}", address(endpoint)[0]):
             return f"the token would go to {endpoint} without TLS: run `labkeeper login`, or set ca= or LABKEEPER_CA_FILE to its ca.crt"
         return ""
+
+
+def _default_endpoints() -> str:
+    return os.environ.get("LABKEEPER_ENDPOINTS") or f"127.0.0.1:{find_port() or PORT_DEFAULT}"
 
 
 def address(endpoint: str) -> tuple[str, int]:

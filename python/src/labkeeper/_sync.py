@@ -379,7 +379,8 @@ def connect(
     """Connects to any node of a site, and discovers the other nodes from it.
 
     Args:
-        endpoints: The nodes, as "HOST:PORT,HOST:PORT" or as a list. The default is $LABKEEPER_ENDPOINTS, or else this host.
+        endpoints: The nodes, as "HOST:PORT,HOST:PORT" or as a list. The default is $LABKEEPER_ENDPOINTS, then the node that
+            `labkeeper dev` runs for the current directory or a parent, and then 127.0.0.1:7600.
         actor: The name in the audit log of a site without authentication. The default is USER@HOST.
         token: The token for a site with authentication. It defaults to the credentials of the CLI.
         ca: The file with the site's CA certificate. It defaults to the credentials of the CLI.

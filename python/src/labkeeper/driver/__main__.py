@@ -13,16 +13,22 @@ import tempfile
 import threading
 import tomllib
 from collections.abc import Callable, Iterator
+from functools import cache, partial
 from pathlib import Path
 
+from .._dev import handover
 from .._time import seconds
 from . import _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
-from ._class import Value
-from ._code import Code, is_program
+from ._code import Code, check_settings, is_program
 from ._host import Host
+from ._keys import parse_setting
 from ._port import ConfigError
+from ._script import Script, open_code
 from ._twin import TwinServer
 from .bench import Bench, Crashed
+
+# Returns the tags that a class of the installed code with a digest declares, or None if that code is not available.
+InstalledTags = Callable[[str, str], dict[str, _site_file.Keys] | None]
 
 
 def new(args: argparse.Namespace) -> None:
@@ -71,7 +77,7 @@ def _decode(raw: bytes) -> tuple[str, str]:
     return raw.decode(encoding), encoding
 
 
-def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[bytes, list[str]]:
+def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tags: InstalledTags) -> tuple[bytes, list[str]]:
     """Returns the content of a site file with the device and its tags, and a report."""
     name = args.site or "the site"
     try:
@@ -83,8 +89,10 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[byte
     if old.get("driver", "python") != "python":
         raise ConfigError(f"{args.device} has the driver {old['driver']}; choose another --device")
     cls = code.load(args.class_name or old.get("class"))
+    segments = site.get("segments", {})
+    has_default = not segments or _site_file.SEGMENT_DEFAULT in segments
     device = {
-        "segment": args.segment or old.get("segment"),
+        "segment": args.segment or old.get("segment") or (_site_file.SEGMENT_DEFAULT if has_default else None),
         "driver": "python",
         "code": code.title,
         "digest": code.digest(),
@@ -94,10 +102,19 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[byte
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
-    if device["segment"] not in (segments := site.get("segments", {})):
+    if not segments:
+        text = _site_file.add_segment(text, device["segment"])
+    elif device["segment"] not in segments:
         raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
     tables, value_actions = _site_file.tags(cls), _site_file.value_actions(cls)
-    text, notes = _site_file.update_site(text, args.device, device, tables, overwrite=args.overwrite, value_actions=value_actions)
+    previous = None
+    if (old.get("digest"), old.get("class")) == (device["digest"], cls.__name__):
+        previous = tables
+    elif old:
+        previous = installed_tags(str(old.get("digest")), str(old.get("class")))
+    text, notes = _site_file.update_site(
+        text, args.device, device, tables, overwrite=args.overwrite, value_actions=value_actions, previous=previous
+    )
     project = code.title.rpartition(" ")[0]
     for other, keys in site.get("devices", {}).items():
         has_project = isinstance(keys, dict) and str(keys.get("code")).rpartition(" ")[0] == project
@@ -119,8 +136,8 @@ def _new_version(file: Path, content: bytes) -> Iterator[Path]:
         temporary.unlink(missing_ok=True)
 
 
-def _update_file(args: argparse.Namespace, code: Code, file: Path) -> None:
-    content, report = _with_device(args, code, file.read_bytes())
+def _update_file(args: argparse.Namespace, code: Code, file: Path, installed_tags: InstalledTags) -> None:
+    content, report = _with_device(args, code, file.read_bytes(), installed_tags)
     with _new_version(file, content) as temporary:
         temporary.replace(file)
     print(*report, sep="\n", flush=True)
@@ -128,7 +145,7 @@ def _update_file(args: argparse.Namespace, code: Code, file: Path) -> None:
 
 def tags(args: argparse.Namespace) -> None:
     """Write the device, its digest and its tags into a site file"""
-    _update_file(args, Code(args.dir), args.site.resolve())
+    _update_file(args, Code(args.dir), args.site.resolve(), partial(_remote.installed_tags, [None], _remote.Options()))
 
 
 def deploy(args: argparse.Namespace) -> None:
@@ -140,7 +157,10 @@ def deploy(args: argparse.Namespace) -> None:
     _warn_about_left_out_files(code)
     client = {"--endpoint": args.endpoint, "--timeout": args.timeout, "--as": args.actor}
     cli = _deploy.Cli([args.program, *(f"{option}={value}" for option, value in client.items() if value)])
+    handover.check_is_other_site(args.original, args.endpoint)
     targets = _deploy.destinations(cli.nodes(), dict(args.ssh), args.skip)
+    options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
+    installed_tags = cache(partial(_remote.installed_tags, list(dict.fromkeys(targets.values())), options))
     _lock.lock(code, args.wheels, upgrade=args.upgrade)
     digest = code.digest()
     with tempfile.TemporaryDirectory() as scratch:
@@ -148,12 +168,15 @@ def deploy(args: argparse.Namespace) -> None:
         if not args.site:
             cli.save_site(file)
         # Find mistakes in the device before the installation, which can take minutes.
-        with _new_version(file, _with_device(args, code, file.read_bytes())[0]) as planned:
+        with _new_version(file, _with_device(args, code, file.read_bytes(), installed_tags)[0]) as planned:
             cli.query("site", "plan", planned)
-            cls = code.load(tomllib.loads(_decode(planned.read_bytes())[0])["devices"][args.device]["class"])
+            device = tomllib.loads(_decode(planned.read_bytes())[0])["devices"][args.device]
+        cls, link = code.load(device["class"]), device["link"]
+        if not link.startswith("host://"):
+            check_settings(cls, device.get("settings", {}))
+        handover.check_is_released(args.original, link)
         if not args.fail_run:
             _deploy.check_no_run_fails(cli, args.device, cls, digest)
-        options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
         _deploy.install_everywhere(code, targets, options, args.wheels)
         if code.digest() != digest:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
@@ -163,8 +186,10 @@ def deploy(args: argparse.Namespace) -> None:
             _deploy.check_no_run_fails(cli, args.device, cls, digest)
         # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
         flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
-        _update_file(args, code, file)
+        _update_file(args, code, file, installed_tags)
         cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}")
+    for note in handover.forget(args.original, link):
+        print(note)
     if not args.site:
         print("if you keep a site.toml, update it with `labkeeper driver tags`, or pass it with --site next time")
 
@@ -191,16 +216,6 @@ def twin(args: argparse.Namespace) -> None:
     threading.Event().wait()
 
 
-def _setting(text: str) -> tuple[str, Value]:
-    key, equals, value = text.partition("=")
-    if not equals or not key.isidentifier():
-        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
-    with contextlib.suppress(ValueError):
-        if isinstance(typed := tomllib.loads(f"value = {value}")["value"], Value):
-            return key, typed
-    return key, value
-
-
 def _names(text: str) -> list[str]:
     return [name.strip() for name in text.split(",") if name.strip()]
 
@@ -222,7 +237,9 @@ def _add_wrap_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--tags", type=_names, action="extend", default=[], metavar="A,B", help="the tags, writable if the class can set them")
     add("--read", type=_names, action="extend", default=[], metavar="A,B", help="read-only tags (default without --tags: all)")
-    add("--arg", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="a further argument of the class's constructor")
+    add(
+        "--arg", type=parse_setting, action="append", default=[], metavar="NAME=VALUE", help="a further argument of the class's constructor"
+    )
     add("--link", default="", help="tcp://HOST:PORT; run the class's constructor against the real instrument instead of a stand-in")
 
 
@@ -263,7 +280,12 @@ def _parser() -> argparse.ArgumentParser:
         if command is wrap:
             parsers[command].add_argument("source", metavar="LIBRARY:MODULE.CLASS", help="such as pymeasure:keithley.Keithley2400")
         parsers[command].add_argument(
-            "dir", metavar="DIR", type=Path, nargs=None if command in (new, wrap) else "?", default=".", help="the driver's directory"
+            "dir",
+            metavar="DIR",
+            type=Path,
+            nargs=None if command in (new, wrap) else "?",
+            default=".",
+            help="the driver's directory or file",
         )
         if command is not install:
             parsers[command].add_argument(
@@ -271,7 +293,7 @@ def _parser() -> argparse.ArgumentParser:
             )
     for command in (run, check, deploy, tags, host):
         parsers[command].add_argument(
-            "--set", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="an argument of __init__"
+            "--set", type=parse_setting, action="append", default=[], metavar="NAME=VALUE", help="an argument of __init__"
         )
     for command in (run, check):
         link = parsers[command].add_mutually_exclusive_group(required=True)
@@ -285,7 +307,9 @@ def _parser() -> argparse.ArgumentParser:
     parsers[tags].add_argument("--site", type=Path, default="site.toml", metavar="FILE", help="default: site.toml")
     parsers[tags].add_argument("--device", required=True, metavar="NAME")
     for command in (deploy, tags):
-        parsers[command].add_argument("--segment", metavar="NAME", help="required for a new device")
+        parsers[command].add_argument(
+            "--segment", metavar="NAME", help="required for a new device, unless the site has no segment, or has `bench`"
+        )
         parsers[command].add_argument("--link", help="tcp://HOST:PORT, host://HOST:PORT or own; required for a new device")
         parsers[command].add_argument("--overwrite", action="store_true", help="replace the site's limits and other keys with the class's")
     parsers[install].add_argument("--into", type=Path, default=_install.default_dir(), metavar="DIR", help="default: %(default)s")
@@ -298,9 +322,20 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _project_of(file: Path) -> Path:
+    if not isinstance(code := open_code(file), Script):
+        return code.folder
+    if warning := code.unlisted_data():
+        print(warning, file=sys.stderr)
+    return code.write_project()
+
+
 def main() -> None:
     args = _parser().parse_args()
     try:
+        args.original = args.dir
+        if args.command not in (new, wrap) and (args.dir.is_file() or args.dir.suffix == ".py"):
+            args.dir = _project_of(args.dir)
         args.command(args)
     except KeyboardInterrupt:
         sys.exit(130)

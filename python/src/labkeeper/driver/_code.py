@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import importlib
+import inspect
 import os
 import re
+import shutil
 import sys
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +25,21 @@ def is_program(cls: type[Driver]) -> bool:
     return any(base.__module__ == "labkeeper.program" for base in cls.__mro__)
 
 
-def _texts(file: Path, table: Any, key: str) -> list[str]:
+def check_settings(cls: type[Driver], settings: Mapping[str, object]) -> None:
+    try:
+        inspect.signature(cls).bind(**settings)
+    except TypeError as error:
+        raise ConfigError(f"{cls.__name__}: {error}; correct the device's settings with --set NAME=VALUE") from None
+
+
+def copy_file(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copyfile(source, target)
+    if os.access(source, os.X_OK):
+        target.chmod(0o755)
+
+
+def texts(file: Path, table: Any, key: str) -> list[str]:
     for part in key.split("."):
         table = table.get(part, {}) if isinstance(table, dict) else None
     if table != {} and not (isinstance(table, list) and all(isinstance(item, str) for item in table)):
@@ -44,8 +60,8 @@ class Code:
             raise ConfigError(f"{file}: {error.strerror}; pass a directory that `labkeeper driver new` created") from None
         except (ValueError, KeyError, TypeError) as error:
             raise ConfigError(f"{file}: {error}; it needs [project] with name and version") from None
-        self.dependencies = _texts(file, project, "dependencies")
-        self._data = _texts(file, settings, "tool.labkeeper.data")
+        self.dependencies = texts(file, project, "dependencies")
+        self._data = texts(file, settings, "tool.labkeeper.data")
         if not (folder / f"{self.module}.py").is_file() and not (folder / self.module / "__init__.py").is_file():
             raise ConfigError(f"{folder} has neither {self.module}.py nor {self.module}/__init__.py; name the module after the project")
 
@@ -92,18 +108,30 @@ class Code:
             hasher.update(f"{name}\0{len(content)}\0".encode() + content)
         return hasher.hexdigest()[:32]
 
-    def load(self, name: str | None) -> type[Driver]:
-        """Imports the code, and returns the driver class with this name. Without a name, the code must have exactly one."""
+    def copy_to(self, folder: Path) -> None:
+        for name in self.files():
+            copy_file(self.folder / name, folder / name)
+
+    def classes(self) -> dict[str, type[Driver]]:
+        """Imports the code, and returns its driver classes."""
         if str(self.folder) not in sys.path:
             sys.path.insert(0, str(self.folder))
-        found = {
+        return {
             key: value
             for key, value in vars(importlib.import_module(self.module)).items()
             if isinstance(value, type) and issubclass(value, Driver) and members(value) and not value.__module__.startswith("labkeeper.")
         }
+
+    def load(self, name: str | None) -> type[Driver]:
+        """Returns the driver class with this name. Without a name, the module must define exactly one, or else import exactly one."""
+        found = self.classes()
+        defined = [cls for cls in found.values() if cls.__module__ == self.module]
+        if name is None and len(defined) == 1:
+            return defined[0]
         if name is None and len(found) == 1:
             return next(iter(found.values()))
         if name not in found:
             problem = f"has no class {name}" if name else "does not have exactly one class with tags"
-            raise ConfigError(f"{self.title} {problem}; choose one of: {', '.join(found) or '(it has none)'}")
+            remedy = f"with --class, choose one of: {', '.join(found)}" if found else "derive a class from Driver, and give it a @tag"
+            raise ConfigError(f"{self.title} {problem}; {remedy}")
         return found[name]

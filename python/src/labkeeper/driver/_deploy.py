@@ -56,13 +56,12 @@ class Cli:
     def nodes(self) -> dict[str, Any]:
         return {node["name"]: node for node in json.loads(self.query("cluster", "status", "--why", "--json"))["nodes"]}
 
-    def save_site(self, file: Path) -> str:
-        """Writes the active configuration to a file, and returns its version."""
+    def save_site(self, file: Path, new_name: str = "lab") -> str:
+        """Writes the active configuration to a file, and returns its version. A site without one gets an empty one with this name."""
         text = self.query("site", "show")
-        if not (version := re.match(r"# version (\d+)", text)):
-            raise ConfigError("the site has no configuration yet; apply one with a segment, or pass --site FILE")
-        file.write_text(text, "utf-8")
-        return version[1]
+        version = re.match(r"# version (\d+)", text)
+        file.write_text(text if version else f"[site]\nname = {json.dumps(new_name, ensure_ascii=False)}\n", "utf-8")
+        return version[1] if version else "0"
 
 
 def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) -> dict[str, str | None]:
@@ -85,17 +84,23 @@ def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) ->
     return found
 
 
+def has_run_in_progress(cli: Cli, device: str, keys: dict[str, Any]) -> bool:
+    """Returns whether the device with these keys of site.toml is a program that runs."""
+    if "progress" not in keys.get("tags", {}):
+        return False
+    # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
+    checkpoint = json.loads(cli.query("get", f"{keys['segment']}/{device}/progress", "--linearizable", "--json"))["setpoint"]
+    return bool(checkpoint) and str(checkpoint["value"]).startswith("running ")
+
+
 def check_no_run_fails(cli: Cli, device: str, cls: type, digest: str) -> None:
     """Refuses to replace the code of a program whose run is in progress, unless the new class resumes that run."""
     if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
         return
     active = tomllib.loads(cli.query("site", "show")).get("devices", {}).get(device, {})
-    if "progress" not in active.get("tags", {}) or (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__):
-        return
-    program = f"{active['segment']}/{device}"
-    # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
-    checkpoint = json.loads(cli.query("get", f"{program}/progress", "--linearizable", "--json"))["setpoint"]
-    if checkpoint and str(checkpoint["value"]).startswith("running "):
+    is_same_code = (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__)
+    if not is_same_code and has_run_in_progress(cli, device, active):
+        program = f"{active['segment']}/{device}"
         raise DeployFailed(
             f"the site was not changed: the program {program} is running, and new code would fail its run. Wait until the run ends, "
             f"stop it with `labkeeper set {program}/running false`, or pass --fail-run"

@@ -14,7 +14,7 @@ import hashlib
 import importlib.metadata
 import importlib.util
 import os
-import shutil
+import shlex
 import subprocess
 import sys
 import sysconfig
@@ -23,12 +23,14 @@ import venv
 from pathlib import Path
 
 from . import _lock
-from ._code import LOCK, Code
+from ._code import LOCK, Code, copy_file
 from ._port import ConfigError
+
+DIR_DEFAULT = "/opt/labkeeper/drivers"
 
 
 def default_dir() -> Path:
-    return Path(os.environ.get("LABKEEPER_DRIVERS", "/opt/labkeeper/drivers"))
+    return Path(os.environ.get("LABKEEPER_DRIVERS", DIR_DEFAULT))
 
 
 def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path:
@@ -44,8 +46,7 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
     with scratch:
         staging = Path(scratch.name, "new")
         venv.create(staging, symlinks=True)
-        for name in code.files():
-            _copy(code.folder / name, staging / "code" / name)
+        code.copy_to(staging / "code")
         if Code(staging / "code").digest() != destination.name:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
         _link_packages(staging, destination.parent, wheels, again=again)
@@ -63,18 +64,19 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
     return destination
 
 
+def write_current_python(file: Path) -> None:
+    """Writes a program that starts this interpreter with its current path. It takes the place of an installed environment's Python."""
+    # A node passes -I, which would ignore PYTHONPATH.
+    path, python = shlex.quote(os.pathsep.join(map(os.path.abspath, sys.path))), shlex.quote(sys.executable)
+    file.write_text(f'#!/bin/sh\n[ "$1" = -I ] && shift\nPYTHONPATH={path} exec {python} -P "$@"\n')
+    file.chmod(0o755)
+
+
 def _replace(destination: Path, staging: Path) -> None:
     """Moves a finished directory into place. A previous one is moved into the scratch directory, and is deleted with it."""
     if destination.exists():
         destination.rename(staging.with_name(f"{staging.name}.old"))
     staging.rename(destination)
-
-
-def _copy(source: Path, target: Path) -> None:
-    target.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copyfile(source, target)
-    if os.access(source, os.X_OK):
-        target.chmod(0o755)
 
 
 def _run(command: list[str | Path], message: str) -> None:
@@ -148,5 +150,5 @@ def runtime_files() -> dict[Path, Path]:
 def _add_runtime(staging: Path) -> None:
     """Copies the runtime. It comes after the lock file's packages on the path, so their version of protobuf takes precedence."""
     for name, file in runtime_files().items():
-        _copy(file, staging / "runtime" / name)
+        copy_file(file, staging / "runtime" / name)
     (_site_packages(staging) / "labkeeper-runtime.pth").write_text("../../../runtime\n")

@@ -1,6 +1,9 @@
 """The keywords of `tag`, `action`, `Pushed` and `Kept`. Type checkers and the class definition both reject any other keyword."""
 
+import argparse
+import contextlib
 import difflib
+import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, TypedDict
 
@@ -62,6 +65,17 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     known = sorted(known)
     similar = difflib.get_close_matches(name, known)
     return f"did you mean {' or '.join(similar)}?" if similar else f"choose from: {', '.join(known)}"
+
+
+def parse_setting(text: str) -> tuple[str, bool | int | float | str]:
+    """Parses the option `--set NAME=VALUE`."""
+    key, equals, value = text.partition("=")
+    if not equals or not key.isidentifier():
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
+    with contextlib.suppress(ValueError):
+        if isinstance(typed := tomllib.loads(f"value = {value}")["value"], bool | int | float | str):
+            return key, typed
+    return key, value
 
 
 def check_keys(subject: str, keys: Iterable[str], *, is_action: bool) -> None:

@@ -7,7 +7,9 @@ dependencies, so the host needs only Python.
 from __future__ import annotations
 
 import collections
+import contextlib
 import io
+import json
 import os
 import re
 import shlex
@@ -18,9 +20,10 @@ import tarfile
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from ._code import Code
-from ._install import runtime_files
+from ._install import DIR_DEFAULT, runtime_files
 from ._port import ConfigError
 
 # It is one line without single quotes, so that every login shell passes it on unchanged.
@@ -36,6 +39,27 @@ _UNPACK_AND_INSTALL = "; ".join(
         'runpy.run_module("labkeeper.driver", run_name="__main__")',
     ]
 )
+# It runs its first argument with the Python of the installed code. The other arguments are the directory, the digest and the class.
+_RUN_INSTALLED = "; ".join(
+    [
+        "import os, sys",
+        f'folder = os.path.join(sys.argv[2] or os.environ.get("LABKEEPER_DRIVERS", "{DIR_DEFAULT}"), sys.argv[3])',
+        'os.execv(folder + "/bin/python", [folder + "/bin/python", "-I", "-B", "-c", sys.argv[1], folder + "/code", sys.argv[4]])',
+    ]
+)
+# It uses only names that the runtime of every released version has.
+_PRINT_TAGS = "; ".join(
+    [
+        "import json, os, pathlib, sys",
+        "from labkeeper.driver import _code, _site_file",
+        "tags = _site_file.tags(_code.Code(pathlib.Path(sys.argv[1])).load(sys.argv[2]))",
+        "print()",
+        "print(json.dumps(tags), flush=True)",
+        "os._exit(0)",
+    ]
+)
+# A node gives an import 30 s, and SSH may need 15 s to connect.
+_PRINT_TAGS_S = 45
 # BatchMode turns a password prompt into an error, because several hosts are contacted at once. A host that does not respond is given up
 # after 15 s, or after 45 s during the installation.
 _SSH_OPTIONS = ["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=15"]
@@ -45,11 +69,11 @@ _DESTINATION = re.compile(r"[\w:][\w.:@%/\[\]-]*", re.ASCII)
 
 @dataclass(frozen=True)
 class Options:
-    python: str | None
-    into: str | None
-    sudo: bool
-    again: bool
-    ssh_config: Path | None
+    python: str | None = None
+    into: str | None = None
+    sudo: bool = False
+    again: bool = False
+    ssh_config: Path | None = None
 
 
 def is_this_host(host: str) -> bool:
@@ -65,9 +89,25 @@ def is_this_host(host: str) -> bool:
 
 def command(destination: str | None, options: Options) -> list[str]:
     """Returns the command for an SSH destination, or for this host if it is None."""
-    words = [options.python or ("python3" if destination else sys.executable), "-I", "-u", "-W", "ignore", "-c", _UNPACK_AND_INSTALL]
-    words += [f"--into={options.into}"] if options.into else []
-    words += ["--again"] if options.again else []
+    arguments = [f"--into={options.into}"] if options.into else []
+    arguments += ["--again"] if options.again else []
+    return _python_command(destination, options, _UNPACK_AND_INSTALL, *arguments)
+
+
+def installed_tags(destinations: list[str | None], options: Options, digest: str, class_name: str) -> dict[str, Any] | None:
+    """Returns the tags that a class of installed code declares, from the first host that has the code."""
+    if not re.fullmatch("[0-9a-f]{32}", digest):
+        return None
+    for destination in sorted(destinations, key=bool):
+        words = _python_command(destination, options, _RUN_INSTALLED, _PRINT_TAGS, options.into or "", digest, class_name)
+        with contextlib.suppress(OSError, subprocess.SubprocessError, ValueError, IndexError):
+            result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PRINT_TAGS_S, check=True)
+            return dict(json.loads(result.stdout.splitlines()[-1]))
+    return None
+
+
+def _python_command(destination: str | None, options: Options, program: str, *arguments: str) -> list[str]:
+    words = [options.python or ("python3" if destination else sys.executable), "-I", "-u", "-W", "ignore", "-c", program, *arguments]
     words[:0] = ["sudo", "-n", "--"] if options.sudo else []
     if destination is None:
         return words

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import faulthandler
-import inspect
 import os
 import queue
 import signal
@@ -24,7 +23,7 @@ from .._wire import from_value, pb, to_value
 from ._actions import Actions
 from ._array import to_parts
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
-from ._code import Code, is_program
+from ._code import Code, check_settings, is_program
 from ._errors import is_visa_error, link_failure_as_cause, refused_values
 from ._events import Events
 from ._getters import Getters, noting_reads
@@ -283,10 +282,7 @@ class Runtime:
                 f'{cls.__name__} is {"a" if is_program(cls) else "not a"} Program; link = "none" is required for programs only'
             )
         settings = {key: from_value(value) for key, value in hello.settings.items()}
-        try:
-            inspect.signature(cls).bind(**settings)
-        except TypeError as error:
-            raise ConfigError(f"{cls.__name__}: {error}; correct the device's settings") from None
+        check_settings(cls, settings)
         self._members, self._setters = members(cls), setters(cls)
         if hello.has_guard:
             self._guard = Guard(self._ask, hello.link)

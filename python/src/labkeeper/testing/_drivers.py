@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shlex
-import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from ..driver._code import Code
+from ..driver._install import write_current_python
 from ..driver._port import ConfigError
 from ..driver._twin import TwinServer
 from ._config import NotSimulated, Table
@@ -63,10 +62,7 @@ class Drivers:
         if not folder.exists():
             (folder / "bin").mkdir(parents=True)
             (folder / "code").symlink_to(code.folder)
-            # A node passes -I, which would ignore PYTHONPATH.
-            path, python = shlex.quote(os.pathsep.join(map(os.path.abspath, sys.path))), shlex.quote(sys.executable)
-            (folder / "bin/python").write_text(f'#!/bin/sh\n[ "$1" = -I ] && shift\nPYTHONPATH={path} exec {python} -P "$@"\n')
-            (folder / "bin/python").chmod(0o755)
+            write_current_python(folder / "bin/python")
         return folder.name
 
 

@@ -1,0 +1,170 @@
+"""Loads one version of a driver: copies its files, imports the copy in another process, and applies its device to the site.
+
+The site changes last, so the previous version keeps running after any error. The node runs only copies, so even a driver that restarts
+never sees a broken file. The rest of the site's configuration is kept, including edits of the user.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from ..driver import _deploy, _site_file
+from ..driver._code import Code
+from ..driver._port import ConfigError
+from ..driver._script import Script, open_code
+from ..driver.bench import START_S
+from .folder import Device, Folder
+
+# A node that starts runs its previous configuration, which may lead to an instrument that the user has just removed or replaced. A driver
+# process therefore waits until its version is enabled. The digest of a version covers its link.
+_LAUNCHER = """\
+#!/bin/sh
+until [ -e "${0%/*}/../enabled" ]; do command -p sleep 0.1; done
+exec "${0%/*}/../../../python" "$@"
+"""
+
+
+class RunInProgress(ConfigError):
+    """The change would end the run of a program."""
+
+
+@dataclass(frozen=True)
+class Loaded:
+    """The result of a load. `path` is SEGMENT/DEVICE."""
+
+    path: str
+    class_name: str
+    link: str
+    tags: dict[str, dict[str, Any]]
+    notes: list[str]
+    is_changed: bool
+
+
+class Loader:
+    """Its caller holds the folder's edit lock."""
+
+    def __init__(self, folder: Folder, cli: _deploy.Cli) -> None:
+        self._folder, self._cli, self._site_file = folder, cli, folder.path / "applied.toml"
+
+    def _fetch(self) -> tuple[str, str, dict[str, Any]]:
+        """Returns the version and the text of the active configuration, and its devices."""
+        version = self._cli.save_site(self._site_file, "Labkeeper dev")
+        text = self._site_file.read_text("utf-8")
+        return version, text, tomllib.loads(text).get("devices", {})
+
+    def _apply(self, version: str, text: str, reason: str) -> None:
+        self._site_file.write_text(text, "utf-8")
+        try:
+            self._cli.query("site", "apply", self._site_file, f"--base-version={version}", f"--reason={reason}")
+        except _deploy.DeployFailed as error:
+            raise ConfigError(str(error).partition("\n")[2]) from None
+
+    def load(self, name: str, device: Device) -> Loaded:
+        version, text, devices = self._fetch()
+        active = devices.get(name, {})
+        if active.get("driver", "python") != "python":
+            raise ConfigError(f"{name} has the driver {active['driver']}; choose another --device")
+        self._delete_unused_copies(devices)
+        previous = self._stored_tags(active.get("digest", ""))
+        code = open_code(self._folder.root / device.path)
+        copy = self._copy(code, device)
+        described = self._describe(copy, code, device, active.get("class"))
+        if not described["is_program"] and not device.link:
+            raise ConfigError(f"{described['class']} needs its instrument's address: put --link ADDRESS after {device.path}, or --link own")
+        if described["is_program"] and device.link:
+            raise ConfigError(f"{described['class']} is a program, which has no link; put --link after the file of its instrument")
+        if active and active["digest"] != copy.name and not described["resumes"]:
+            self._check_is_idle(name, active)
+        keys = {
+            "segment": device.segment or _site_file.SEGMENT_DEFAULT,
+            "driver": "python",
+            "code": code.title,
+            "digest": copy.name,
+            "class": described["class"],
+            "link": device.link or "none",
+            "settings": device.settings or None,
+        } | ({"timeout": device.timeout} if device.timeout else {})
+        text = _site_file.add_segment(text, str(keys["segment"]))
+        text, notes = _site_file.update_site(text, name, keys, described["tags"], overwrite=True, previous=previous)
+        if isinstance(code, Script) and (warning := code.unlisted_data()):
+            notes.append(warning)
+        (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")
+        self._apply(version, text, f"load {device.path}")
+        (copy / "enabled").touch()
+        path, is_changed = f"{keys['segment']}/{name}", active.get("digest") != copy.name
+        return Loaded(path, described["class"], device.link or "", described["tags"], notes, is_changed)
+
+    def remove(self, name: str) -> None:
+        version, text, devices = self._fetch()
+        if name in devices:
+            self._check_is_idle(name, devices[name])
+            self._apply(version, _site_file.remove_table(text, ["devices", name]), f"remove {name}")
+
+    def unlisted(self, listed: dict[str, Device]) -> list[str]:
+        """Returns the devices that were loaded here, and have been taken off the list while the node was stopped."""
+        return [name for name, keys in self._fetch()[2].items() if name not in listed and self._stored_tags(keys.get("digest", ""))]
+
+    def enable(self, name: str) -> bool:
+        """Lets the device's active version run. Returns whether there is one."""
+        digest = self._fetch()[2].get(name, {}).get("digest")
+        if not digest or not (self._folder.drivers / digest).exists():
+            return False
+        (self._folder.drivers / digest / "enabled").touch()
+        return True
+
+    def _check_is_idle(self, name: str, active: dict[str, Any]) -> None:
+        if _deploy.has_run_in_progress(self._cli, name, active):
+            raise RunInProgress(f"{name} has a run in progress; to end it, run `labkeeper set {active['segment']}/{name}/running false`")
+
+    def _stored_tags(self, digest: str) -> dict[str, dict[str, Any]] | None:
+        file = self._folder.drivers / digest / "tags.json"
+        return dict(json.loads(file.read_text("utf-8"))) if file.exists() else None
+
+    def _delete_unused_copies(self, devices: dict[str, Any]) -> None:
+        used = {keys.get("digest") for keys in devices.values()}
+        for copy in self._folder.drivers.glob("*"):
+            if copy.name not in used:
+                shutil.rmtree(copy, ignore_errors=True)
+
+    def _copy(self, code: Code, device: Device) -> Path:
+        """Returns the directory of this version, whose name is its digest."""
+        staging = self._folder.drivers / "new"
+        code.copy_to(staging / "code")
+        (staging / "source").write_bytes(os.fsencode(code.folder))
+        (staging / "bin").mkdir()
+        (staging / "bin/python").write_text(_LAUNCHER)
+        (staging / "bin/python").chmod(0o755)
+        digest = hashlib.sha256(f"{Code(staging / 'code').digest()} {device!r}".encode()).hexdigest()[:32]
+        copy = staging.with_name(digest)
+        return copy if copy.exists() else staging.rename(copy)
+
+    def _describe(self, copy: Path, code: Code, device: Device, active_class: str | None) -> dict[str, Any]:
+        request = json.dumps({"class_name": device.class_name, "active_class": active_class, "settings": device.settings})
+        with tempfile.TemporaryDirectory() as scratch, Path(scratch, "output").open("w+", errors="replace") as output:
+            result = Path(scratch, "result.json")
+            command: list[str | Path] = [self._folder.python, "-u", "-m", "labkeeper._dev.describe", copy / "code", result, request]
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
+            try:
+                process.wait(START_S)
+            except subprocess.TimeoutExpired:
+                raise ConfigError(f"the import did not end within {START_S:g} s; move slow work and loops into methods") from None
+            finally:
+                with contextlib.suppress(OSError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+            if result.exists():
+                return dict(json.loads(result.read_text("utf-8")))
+            output.seek(0)
+            reason = output.read().rstrip() or f"the import has crashed with status {process.returncode}"
+            raise ConfigError(reason.replace(str(copy / "code"), str(code.folder)))

@@ -1,0 +1,149 @@
+"""One run of `labkeeper dev`: starts the node, loads the devices, reloads each when it is saved, and stops.
+
+A second `labkeeper dev` in the same directory changes the running site and the list of devices, and exits. This session then watches them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from functools import partial
+from typing import NoReturn
+
+from .._sync import Lab
+from ..driver._deploy import DeployFailed
+from ..driver._install import write_current_python
+from ..driver._port import ConfigError
+from ..errors import LabError
+from . import report, shutdown
+from .folder import Device, Folder
+from .loader import Loaded, Loader, RunInProgress
+from .node import Node, web_ui
+from .report import say
+from .watch import Watch
+
+# A save is noticed after two of these intervals, which feels immediate. An editor needs milliseconds to replace a file.
+POLL_S = 0.2
+# The values are fetched at every fifth poll. A flapping tag then prints at most one line a second.
+POLLS_PER_REPORT = 5
+# More traces do not fit into the first plot.
+PLOTTED_MAX = 6
+# The longest wait for an instrument at the shutdown. It equals the time that `open()` has by default.
+COMMAND_S = 10
+
+
+def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> None:
+    say(f"{loaded.path} runs {loaded.class_name} from {device.path}" + (f" at {loaded.link}" if loaded.link else ""))
+    for note in loaded.notes:
+        say(note)
+    numbers = [name for name, keys in loaded.tags.items() if keys["type"] in ("f64", "i64") and keys.get("access") != "w"]
+    if with_plot and numbers:
+        traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:PLOTTED_MAX])
+        say(f"live plot: {web_ui(port)}/trends?of={traces}")
+
+
+def change_devices(folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]) -> None:
+    """Applies the command line. The list of devices gets each change only after it has succeeded."""
+    for name in removed:
+        loader.remove(name)
+        folder.save({other: device for other, device in folder.devices().items() if other != name})
+        say(f"{name} is removed; its history stays")
+    for name, device in named.items():
+        try:
+            loaded = loader.load(name, device)
+        except ConfigError as error:
+            raise ConfigError(f"{device.path} was not loaded:\n{error}") from None
+        folder.save(folder.devices() | {name: device})
+        announce(loaded, device, port, with_plot=True)
+
+
+class Session:
+    def __init__(self, program: str, folder: Folder, port: int) -> None:
+        self._folder, self._port = folder, port
+        write_current_python(folder.python)
+        for marker in folder.drivers.glob("*/enabled"):
+            marker.unlink()
+        self._node = Node(program, folder, port, partial(report.show_log_line, folder.drivers))
+        self._loader, self._lab = Loader(folder, self._node.cli), Lab(f"127.0.0.1:{port}", timeout=COMMAND_S)
+        self._watches: dict[str, tuple[Device, Watch]] = {}
+        self._errors: dict[str, str] = {}
+        self._waiting_for_run: set[str] = set()
+        self._values = report.Values()
+
+    def start(self, named: dict[str, Device], removed: list[str]) -> None:
+        """Its caller holds the edit lock."""
+        self._node.form_site()
+        self._folder.publish_port(self._port)
+        listed = self._folder.devices()
+        # A device with new options has no previous version to fall back on, so its error ends the command.
+        changed = {name: device for name, device in named.items() if listed.get(name) != device}
+        self._watches = {name: (device, Watch(self._folder.root / device.path)) for name, device in changed.items()}
+        change_devices(self._folder, self._loader, self._port, changed, [*removed, *self._loader.unlisted(listed)])
+        for name, device in self._folder.devices().items():
+            if name not in changed:
+                self._reload(name, device, is_first=True)
+
+    def watch(self) -> NoReturn:
+        while True:
+            for _ in range(POLLS_PER_REPORT):
+                time.sleep(POLL_S)
+                self._node.check_is_running()
+                with self._folder.editing():
+                    self._reload_saved()
+            with contextlib.suppress(LabError):  # A node that has exited is reported above.
+                self._report_values()
+
+    def _reload_saved(self) -> None:
+        listed = self._folder.devices()
+        for name in self._watches.keys() - listed.keys():
+            del self._watches[name]
+            self._waiting_for_run.discard(name)
+            say(f"{name} is removed")
+        for name, device in listed.items():
+            watched, watch = self._watches.get(name, (None, None))
+            if watched != device or not watch:
+                self._reload(name, device, is_first=True)
+            elif watch.has_changed():
+                self._reload(name, device, is_first=False)
+
+    def _reload(self, name: str, device: Device, *, is_first: bool) -> None:
+        watch = Watch(self._folder.root / device.path)
+        self._watches[name] = device, watch
+        self._waiting_for_run.discard(name)
+        try:
+            loaded = self._loader.load(name, device)
+        except RunInProgress as reason:
+            self._loader.enable(name)
+            self._waiting_for_run.add(name)
+            say(f"{device.path} will be loaded after the run: {reason}")
+        except (ConfigError, DeployFailed, OSError) as error:
+            watch.include_libraries()
+            self._errors[name] = str(error)
+            outcome = "its previous version keeps running" if self._loader.enable(name) else f"{name} does not run"
+            remedy = "" if (self._folder.root / device.path).exists() else f"; to remove it, run `labkeeper dev --remove {name}`"
+            say(f"{device.path} was not loaded, and {outcome}:\n{error}{remedy}")
+        else:
+            if self._errors.pop(name, None) or loaded.is_changed or is_first:
+                announce(loaded, device, self._port, with_plot=is_first)
+            if loaded.is_changed:
+                self._values.forget(loaded.path)
+
+    def _report_values(self) -> None:
+        readings = self._lab.read_all("**")
+        for line in self._values.changes(readings.values()):
+            say(line)
+        for tag, reading in readings.items():
+            _, name, last = tag.split("/")
+            if name in self._waiting_for_run and last == "state" and reading.is_good and reading.value != "running":
+                with self._folder.editing():
+                    self._reload(name, self._watches[name][0], is_first=False)
+
+    def bring_to_rest(self) -> bool:
+        try:
+            return shutdown.bring_to_rest(self._lab, self._node.cli)
+        except (LabError, DeployFailed, KeyboardInterrupt) as error:
+            say(f"warning: the outputs may NOT be at their safe values: {str(error) or 'the shutdown was interrupted'}")
+            return False
+
+    def stop(self) -> None:
+        self._node.stop()
