@@ -91,6 +91,12 @@ pub trait Driver: Send {
         async { Ok(()) }
     }
 
+    /// Returns whether a device needs another handshake on the current connection. That handshake also ends a [`Pushed::Offline`], and the
+    /// bus drops it if it blocks a safe value or a stop of another device.
+    fn needs_handshake(&self, _device: usize) -> bool {
+        false
+    }
+
     /// Returns whether the device must be claimed, because it compares epochs or grants a lock.
     fn needs_claim(&self, _device: usize) -> bool {
         false
@@ -190,6 +196,11 @@ pub trait Driver: Send {
     /// driver repeats it later.
     fn take_event_request(&mut self) -> bool {
         false
+    }
+
+    /// Returns the device that the latest event request belongs to.
+    fn event_device(&self) -> usize {
+        0
     }
 
     /// Lets the driver react to one event of its own, such as a change of a tag that it subscribes to. It may change the device, but only

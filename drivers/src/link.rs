@@ -27,7 +27,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// G >= T_io + S after the lease ends. The gap between the two is T_io - S + G >= 2 T_io. With the default of 200 ms, that is 400 ms. This
 /// allows one retransmission (after 200 ms at the earliest), which recovers a lost packet and prompts a device that delays its
 /// acknowledgements.
-const USER_TIMEOUT_FACTOR: u32 = 2;
+pub(crate) const USER_TIMEOUT_FACTOR: u32 = 2;
 
 /// The parameters of a connection to one address.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -37,13 +37,16 @@ impl<D: Driver> BusLoop<D> {
         let _ = reply.send(outcome);
     }
 
-    /// Lets the driver handle one event, if it has asked for that and the device accepts writes. Only Python drivers have events, and their
-    /// bus has one device.
+    /// Lets the driver handle one event, if it has asked for that and the device accepts writes. Only Python drivers have events.
     pub(super) async fn serve_event(&mut self) {
-        if self.driver.take_event_request() && (self.shared.options.lease_check)().is_ok() && self.prepare_write(0).await.is_ok() {
+        if !self.driver.take_event_request() {
+            return;
+        }
+        let device = self.driver.event_device();
+        if (self.shared.options.lease_check)().is_ok() && self.prepare_write(device).await.is_ok() {
             let started = self.line_free_at();
             if let Err(error) = self.driver.handle_event().await {
-                self.command_done(0, Some(&error), started);
+                self.command_done(device, Some(&error), started);
             }
         }
     }
@@ -176,11 +179,25 @@ impl<D: Driver> BusLoop<D> {
     /// Performs the handshake and the claim, if this connection still needs them, and checks that the device is online. Records a failure
     /// in the samples, the scheduler and the statistics before returning it.
     pub(super) async fn ensure_device_ready(&mut self, device: usize) -> Result<(), DriverError> {
-        if !self.devices[device].is_handshake_done {
+        let is_requested = self.driver.needs_handshake(device);
+        if is_requested || !self.devices[device].is_handshake_done {
             let started = self.line_free_at();
             let permit = self.shared.lease_only_permit();
-            self.driver.handshake(device, &permit).await.inspect_err(|error| self.on_device_failed(device, error, started))?;
+            // The repeated safe values of a dead device must not keep another one from starting.
+            let (scheduler, may_give_way) = (&self.scheduler, is_requested && !self.is_serving_priority_job);
+            let outcome = tokio::select! {
+                biased;
+                outcome = self.driver.handshake(device, &permit) => outcome,
+                () = self.shared.priority.write_overdue_for(|other| other != device && !scheduler.is_failing(other)), if may_give_way => {
+                    Err(DriverError::unreachable("its start was interrupted, because it blocked a safe value or a stop of another device"))
+                }
+            };
+            outcome.inspect_err(|error| self.on_device_failed(device, error, started))?;
             self.devices[device].is_handshake_done = true;
+            if is_requested {
+                self.devices[device].offline = None;
+                self.shared.last_values.lock().mark_pushed_stale(device);
+            }
         }
         if !self.devices[device].is_fence_claimed && self.driver.needs_claim(device) {
             let started = self.line_free_at();

@@ -6,7 +6,7 @@
 //! | the device or the connection is in backoff | refused | attempted |
 //! | the device has not been read | refused | attempted |
 //! | pushed samples wait in a long queue | waits | overtakes them |
-//! | a step of an action or a slow write blocks the bus | waits | a write interrupts it |
+//! | a step of an action, a slow write or another device's start blocks the bus | waits | a write interrupts it |
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
@@ -157,11 +157,17 @@ impl PriorityLane {
 
     /// Waits until a write has waited for so long that a running step of an action must be interrupted.
     pub(super) async fn write_overdue(&self) {
+        self.write_overdue_for(|_| true).await;
+    }
+
+    /// Like [`Self::write_overdue`], for the writes to some devices.
+    pub(super) async fn write_overdue_for(&self, counts: impl Fn(usize) -> bool + Send + Sync) {
+        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()));
         loop {
             let added = self.added.notified();
-            if self.has_write() {
+            if has_write() {
                 sleep(INTERRUPT_AFTER).await;
-                if self.has_write() {
+                if has_write() {
                     return;
                 }
             }

@@ -1,6 +1,6 @@
 //! The descriptor of Python drivers and programs.
 
-use super::PythonDriver;
+use super::PythonBus;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
 use crate::open::BusParts;
@@ -12,7 +12,7 @@ pub(crate) struct Python;
 impl Descriptor for Python {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
         let (options, timeouts) = (parts.options.clone(), Arc::default());
-        parts.open(move |spec, link| PythonDriver::new(spec, link, options.clone(), Arc::clone(&timeouts)))
+        parts.open(move |spec, link| PythonBus::new(spec, &link, &options, &timeouts))
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {

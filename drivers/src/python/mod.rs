@@ -1,4 +1,4 @@
-//! Drivers that are written as Python classes. The node runs one process for each device.
+//! Drivers that are written as Python classes. The node runs one process for each device. Devices can share a link.
 //!
 //! ```text
 //!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
@@ -19,7 +19,7 @@ mod process;
 mod pushes;
 mod wire;
 
-pub use driver::PythonDriver;
+pub use driver::PythonBus;
 pub use process::{InstalledDrivers, run_driver_process};
 
 use futures::future::BoxFuture;

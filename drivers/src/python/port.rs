@@ -41,11 +41,11 @@ impl PortShared {
         }
     }
 
-    fn send_lease(&self, interrupts: bool) {
+    fn send_lease(&self, flags: pb::to_driver::Lease) {
         let owed = self.credit_to_return.swap(0, Ordering::Relaxed);
         let credit = owed.min(CREDIT_RETURNED_MAX);
         self.credit_to_return.fetch_add(owed - credit, Ordering::Relaxed);
-        self.send(ToDriverKind::Lease(pb::to_driver::Lease { until: (self.kill_deadline)(), credit, interrupts }), 0);
+        self.send(ToDriverKind::Lease(pb::to_driver::Lease { until: (self.kill_deadline)(), credit, ..flags }), 0);
     }
 }
 
@@ -70,6 +70,10 @@ pub(super) struct Port {
     pub(super) dropped: u64,
     /// Whether the process has a tag change to handle.
     pub(super) has_event: bool,
+    /// Whether a long setter waits for its next step.
+    pub(super) has_due_setter: bool,
+    /// Why a long setter has not run to its end, if the latest getter was its `done` tag.
+    pub(super) unfinished_setter: Option<String>,
     /// Whether a response of the instrument may be outstanding.
     pub(super) may_be_shifted: bool,
     /// Whether a send was refused since the last `@on` method that had no restriction.
@@ -83,13 +87,13 @@ impl Port {
     pub(super) fn open(socket: OwnedFd, kill_deadline: impl Fn() -> u64 + Send + Sync + 'static) -> io::Result<Self> {
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         let shared = Arc::new(PortShared { socket, credit_to_return: AtomicU32::new(0), kill_deadline: Box::new(kill_deadline) });
-        shared.send_lease(false);
+        shared.send_lease(pb::to_driver::Lease::default());
         let weak_shared = Arc::downgrade(&shared);
         tokio::spawn(async move {
             loop {
                 sleep(LEASE_EVERY).await;
                 let Some(shared) = weak_shared.upgrade() else { return };
-                shared.send_lease(false);
+                shared.send_lease(pb::to_driver::Lease::default());
             }
         });
         Ok(Self {
@@ -99,6 +103,8 @@ impl Port {
             array: None,
             dropped: 0,
             has_event: false,
+            has_due_setter: false,
+            unfinished_setter: None,
             may_be_shifted: false,
             has_refused_send: false,
             last_received_at: Instant::now(),
@@ -112,12 +118,17 @@ impl Port {
 
     /// Sends a lease message now, ahead of the periodic one.
     pub(super) fn send_lease(&self) {
-        self.shared.send_lease(false);
+        self.shared.send_lease(pb::to_driver::Lease::default());
     }
 
     /// Asks the process to end its running method.
     pub(super) fn interrupt(&self) {
-        self.shared.send_lease(true);
+        self.shared.send_lease(pb::to_driver::Lease { interrupts: true, ..pb::to_driver::Lease::default() });
+    }
+
+    /// Tells the process that unread input belongs to another device.
+    pub(super) fn discard_input(&self) {
+        self.shared.send_lease(pb::to_driver::Lease { discards_input: true, ..pb::to_driver::Lease::default() });
     }
 
     /// Returns the next message, or `None` after a push or a part of an array, which are buffered. Cancel safe.
@@ -139,6 +150,7 @@ impl Port {
             FromDriverKind::Ended(reason) => Err(PortLost::Ended(reason)),
             FromDriverKind::Push(push) => {
                 self.has_event |= push.has_event;
+                self.has_due_setter |= push.has_due_setter;
                 self.dropped = self.dropped.saturating_add(push.dropped);
                 self.pushed.add(push, self.last_received_at.into_std()).map_err(PortLost::Ended)?;
                 Ok(None)
@@ -146,6 +158,10 @@ impl Port {
             FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),
             FromDriverKind::MayBeShifted(_) => {
                 self.may_be_shifted = true;
+                Ok(None)
+            }
+            FromDriverKind::UnfinishedSetter(reason) => {
+                self.unfinished_setter = Some(reason);
                 Ok(None)
             }
             message => Ok(Some(message)),

@@ -226,18 +226,21 @@ impl From<v1::LineOptions> for LineOptions {
 
 impl From<&PythonOptions> for v1::PythonOptions {
     fn from(options: &PythonOptions) -> Self {
-        let PythonOptions { code, digest, class, link, settings } = options.clone();
+        let PythonOptions { code, digest, class, link, link_options, settings, open_timeout } = options.clone();
         let settings = settings.into_iter().map(|(key, value)| (key, (&value).into())).collect();
-        Self { code, digest, class_name: class, link: link.as_str().to_owned(), settings }
+        let open_timeout_ms = open_timeout.map(millis);
+        Self { code, digest, class_name: class, link: link.as_str().to_owned(), link_options, settings, open_timeout_ms }
     }
 }
 
 impl TryFrom<v1::PythonOptions> for PythonOptions {
     type Error = ConvertError;
-    fn try_from(v1::PythonOptions { code, digest, class_name, link, settings }: v1::PythonOptions) -> Result<Self, ConvertError> {
+    fn try_from(options: v1::PythonOptions) -> Result<Self, ConvertError> {
+        let v1::PythonOptions { code, digest, class_name, link, link_options, settings, open_timeout_ms } = options;
         let link = PythonLink::parse(&link).ok_or_else(|| ConvertError::new("python.link", format!("{link:?} is not a valid link")))?;
         let settings: Result<_, ConvertError> = settings.into_iter().map(|(key, value)| Ok((key, value.try_into()?))).collect();
-        Ok(Self { code, digest, class: class_name, link, settings: settings.map_err(|e| e.within("python.settings"))? })
+        let (settings, open_timeout) = (settings.map_err(|e| e.within("python.settings"))?, open_timeout_ms.map(Duration::from_millis));
+        Ok(Self { code, digest, class: class_name, link, link_options, settings, open_timeout })
     }
 }
 

@@ -134,6 +134,7 @@ impl Schema {
             (("Device", "driver"), b"modbus-rtu" | b"scpi" | b"line" | b"mqtt" | b"python") => FeatureLevel::Two,
             (("Device", "driver"), b"computed" | b"epics" | b"opcua" | b"secop") => FeatureLevel::Three,
             (("Device", "driver"), _) => FeatureLevel::NEWEST,
+            (("PythonOptions", "link"), b"visa" | b"serial") => FeatureLevel::Four,
             (("Tag", "type"), _) if text.starts_with(b"bcd") => FeatureLevel::Two,
             _ => FeatureLevel::One,
         };

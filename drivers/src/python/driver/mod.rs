@@ -9,6 +9,9 @@
 //! | a remote driver host stops responding | a lost connection, because the cause may be the network |
 
 mod read;
+mod shared;
+
+pub use shared::PythonBus;
 
 use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
@@ -17,13 +20,13 @@ use super::port::{Port, PortLost};
 use super::pushes::{BATCH_SAMPLES, EXTRA_CREDIT};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, run_driver_process};
-use crate::bus::{BusOptions, BusSpec, Restriction};
+use crate::bus::{BusOptions, Restriction};
 use crate::clock::{Clock as _, SystemClock};
 use crate::driver::{
     ActionReply, ActionStep, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, SHUT_DOWN_TIMEOUT, WriteError,
     WriteRequest,
 };
-use crate::link::Link;
+use crate::link::{Link, USER_TIMEOUT_FACTOR};
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
 use labkeeper_model::{BadReason, LogIndex, Name};
@@ -40,16 +43,17 @@ use tokio::time::{Instant, timeout_at};
 
 /// The timeout for starting the process and importing the driver. It is ten times what PyMeasure with pandas needs from a cold disk.
 const START_MAX: Duration = Duration::from_secs(30);
-/// The timeout for `open()` and `close()`, in addition to the device's timeout. A USB scan or an instrument reset takes several seconds.
+/// The timeout for `close()` and by default for `open()`, in addition to the device's timeout. A USB scan or a reset takes several seconds.
 const OPEN_MAX: Duration = Duration::from_secs(10);
 /// The process sends a heartbeat every second. After five missed ones, it is considered hung.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The number of consecutive errors that closes the connection. The same number makes a device offline.
 const ERRORS_MAX: usize = 3;
+const OPEN: &str = "open()";
 const PUSHED_SOURCE: Source = Source::Method { is_pushed: true };
 
 /// The driver for one device, which owns the device's process.
-pub struct PythonDriver {
+struct PythonDriver {
     path: String,
     device: DeviceSpec,
     python: PythonOptions,
@@ -63,6 +67,8 @@ pub struct PythonDriver {
     /// The reports of samples that were still waiting when their process ended.
     undelivered: Vec<Pushed>,
     stream: Option<TcpStream>,
+    /// Whether other devices use the same link. Closing this device then leaves `stream` open.
+    is_shared: bool,
     is_open: bool,
     errors: usize,
     /// The next warning about dropped pushes is logged when their count exceeds this.
@@ -78,6 +84,9 @@ pub struct PythonDriver {
     permissions: Permissions,
     /// Whether tag changes are waiting because of [`UNGUARDED`].
     are_events_paused: bool,
+    /// The work of the latest event request.
+    is_setter_due: bool,
+    is_change_waiting: bool,
     failed_getters: FailedGetters,
     /// The number of consecutive exceptions of each getter that raises.
     refusing_getters: BTreeMap<usize, usize>,
@@ -94,11 +103,9 @@ fn boot_ns_after(ahead: impl FnOnce() -> Duration) -> u64 {
 }
 
 impl PythonDriver {
-    /// Creates the driver for a bus, which in a valid configuration has exactly one device. The process starts at the first connect.
-    /// All drivers of one bus share `timeouts`, because a late response can outlast a restart.
-    #[must_use]
-    pub fn new(spec: &BusSpec, link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
-        let (name, device) = spec.devices.first_key_value().expect("a bus is created only for the address of a device");
+    /// Creates the driver. The process starts at the first connect. All drivers of one bus share `timeouts`, because a late response can
+    /// outlast a restart.
+    fn new((name, device): (&Name, &DeviceSpec), link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
         let permissions = Permissions {
             name: name.clone(),
             device: device.clone(),
@@ -123,6 +130,7 @@ impl PythonDriver {
             unsupported_pushed,
             undelivered: vec![],
             stream,
+            is_shared: false,
             is_open: false,
             errors: 0,
             dropped_warn_above: 0,
@@ -133,6 +141,8 @@ impl PythonDriver {
             running_action: None,
             permissions,
             are_events_paused: false,
+            is_setter_due: false,
+            is_change_waiting: false,
             failed_getters: FailedGetters::default(),
             refusing_getters: BTreeMap::new(),
             slowest_getter: Duration::ZERO,
@@ -157,7 +167,20 @@ impl PythonDriver {
 
     /// Returns whether `close()` and `open()` give the driver a new connection.
     fn can_reopen(&self) -> bool {
-        self.python.link == PythonLink::Tcp || !self.class.lacks_open
+        self.python.link == PythonLink::Tcp || self.python.link.is_opened_by_runtime() || !self.class.lacks_open
+    }
+
+    fn open_timeout(&self) -> Duration {
+        self.python.open_timeout.unwrap_or(OPEN_MAX + self.device.timeout)
+    }
+
+    /// Runs one step of a long setter. The process asks the write guard about its tag and value before the step and before each send.
+    async fn resume_setter(&mut self) -> Result<(), DriverError> {
+        let options = self.options.clone();
+        let permit = SendPermit::new(Box::new(move || options.check_control()), Arc::new(SystemClock));
+        self.port.as_ref().ok_or_else(not_running_error)?.send(ToDriverKind::ResumeSetter(true), self.begin_by());
+        let response = self.await_response("a step of a long setter", self.device.timeout, &permit).await;
+        self.finish_call(response).map(drop)
     }
 
     /// Returns how long a setter or a step of an action may take. The steps of an action share its timeout, but each gets at least the
@@ -203,7 +226,7 @@ impl PythonDriver {
 
     /// Starts the process, and fetches the description of its class.
     async fn start(&mut self) -> Result<(), DriverError> {
-        let PythonOptions { digest, class: class_name, link, settings, .. } = self.python.clone();
+        let PythonOptions { digest, class: class_name, link, link_options, settings, .. } = self.python.clone();
         let ProgramCredentials { endpoint, token, authority } = if link == PythonLink::None {
             (self.options.protocols.python.credentials)().await.map_err(DriverError::permanent)?
         } else {
@@ -218,6 +241,7 @@ impl PythonDriver {
         let port = socket.and_then(|socket| Port::open(socket, kill_deadline));
         self.end_process();
         self.port = Some(port.map_err(|error| DriverError::unreachable(format!("cannot start the driver process: {error}")))?);
+        let needs_link_support = link.is_opened_by_runtime() || !link_options.is_empty();
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
             device: self.path.clone(),
@@ -231,6 +255,9 @@ impl PythonDriver {
             authority,
             has_guard: true,
             extra_credit: EXTRA_CREDIT,
+            address: self.device.address.clone(),
+            link_options,
+            retransmit_ms: (self.link.write_timeout * USER_TIMEOUT_FACTOR).as_millis().try_into().unwrap_or(u64::MAX),
         };
         let wrong_protocol = || {
             DriverError::permanent("the driver's runtime uses an incompatible protocol; reinstall the driver with this version's package")
@@ -242,6 +269,10 @@ impl PythonDriver {
         let FromDriverKind::Description(class) = self.request("driver startup", ToDriverKind::Describe(true), OPEN_MAX).await? else {
             return Err(wrong_protocol());
         };
+        // An older runtime would ignore the options, and could then address the wrong instrument.
+        if needs_link_support && !class.opens_links {
+            return Err(wrong_protocol());
+        }
         self.class = class;
         if !self.class.is_guarded && link != PythonLink::None {
             let remedy = "run `labkeeper driver deploy --again`, or upgrade the package on its driver host";
@@ -273,7 +304,8 @@ impl PythonDriver {
         let response =
             PendingCall { port, stream: &mut self.stream, permit, permissions, deadline, interrupter: &self.interrupter }.response().await;
         (self.permissions.making_safe, self.permissions.action_began, self.permissions.refuses_sends) = (None, None, false);
-        let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `timeout` if it needs that long", timeout + GRACE));
+        let key = if operation == OPEN { "open_timeout" } else { "timeout" };
+        let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `{key}` if it needs that long", timeout + GRACE));
         let error = match response.unwrap_or_else(|| Err(hung())) {
             Ok(FromDriverKind::Failure(failure)) => failure.into(),
             Ok(message) => return Ok(message),
@@ -322,7 +354,7 @@ impl PythonDriver {
         let errors_max = match self.python.link {
             PythonLink::None => usize::MAX,
             _ if error.reason() == BadReason::Timeout && self.can_reopen() => 1,
-            PythonLink::Tcp => 1,
+            PythonLink::Tcp | PythonLink::Visa | PythonLink::Serial => 1,
             PythonLink::Own | PythonLink::Host => ERRORS_MAX,
         };
         if self.errors >= errors_max {
@@ -358,7 +390,8 @@ impl Driver for PythonDriver {
     /// A read may also resynchronize twice, which takes four timeouts and another start each time.
     fn extra_timeout(&self) -> Duration {
         let longest_action = self.tags.iter().filter_map(|(_, tag)| tag.action.as_ref()?.timeout).max().unwrap_or_default();
-        3 * (START_MAX + 2 * OPEN_MAX + 5 * GRACE) + 8 * self.device.timeout + longest_action
+        let open = self.python.open_timeout.unwrap_or_default();
+        3 * (START_MAX + 2 * OPEN_MAX + open + 5 * GRACE) + 8 * self.device.timeout + longest_action
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
@@ -371,10 +404,10 @@ impl Driver for PythonDriver {
             self.start().await.inspect_err(|_| self.port = None)?;
         }
         (self.options.lease_check)().map_err(DriverError::unreachable)?;
-        if self.python.link == PythonLink::Tcp {
+        if self.python.link == PythonLink::Tcp && self.stream.is_none() {
             self.stream = Some(self.link.open().await?);
         }
-        self.request("open()", ToDriverKind::Open(true), timeout).await.inspect_err(|_| self.stream = None)?;
+        self.request(OPEN, ToDriverKind::Open(true), self.open_timeout()).await.inspect_err(|_| self.close())?;
         (self.is_open, self.errors, self.running_action) = (true, 0, None);
         Ok(())
     }
@@ -473,7 +506,7 @@ impl Driver for PythonDriver {
             let (mut updates, credit) = port.pushed.take(&self.tags);
             port.return_credit(credit);
             updates.append(&mut self.unsupported_pushed);
-            if !updates.is_empty() || port.has_event || had_backlog {
+            if !updates.is_empty() || port.has_event || port.has_due_setter || had_backlog {
                 return Ok(updates);
             }
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
@@ -500,11 +533,21 @@ impl Driver for PythonDriver {
     }
 
     fn take_event_request(&mut self) -> bool {
-        self.port.as_mut().is_some_and(|port| std::mem::take(&mut port.has_event))
+        self.port.as_mut().is_some_and(|port| {
+            self.is_setter_due = std::mem::take(&mut port.has_due_setter);
+            self.is_change_waiting = std::mem::take(&mut port.has_event);
+            self.is_setter_due || self.is_change_waiting
+        })
     }
 
     async fn handle_event(&mut self) -> Result<(), DriverError> {
         self.resynchronize(None).await?;
+        if self.is_setter_due {
+            self.resume_setter().await?;
+        }
+        if !self.is_change_waiting {
+            return Ok(());
+        }
         let restriction = self.permissions.restriction();
         let is_unguarded = !self.class.is_guarded && matches!(restriction, Some(Restriction::Protected(_)));
         // On the node's link, the method can run, because the node can refuse its sends.
@@ -525,10 +568,6 @@ impl Driver for PythonDriver {
         self.finish_call(response).map(drop)
     }
 
-    fn interrupter(&self) -> Option<Arc<Notify>> {
-        Some(Arc::clone(&self.interrupter))
-    }
-
     fn take_fault(&mut self) -> Option<String> {
         self.fault.take()
     }
@@ -543,19 +582,19 @@ impl Driver for PythonDriver {
         for (operation, message) in cleanup.into_iter().chain([("close()", ToDriverKind::Close(true))]) {
             let Some(port) = self.port.as_ref().filter(|_| permit.check()) else { return };
             port.send(message, self.begin_by());
-            if matches!(self.python.link, PythonLink::Own | PythonLink::Host) {
+            if !matches!(self.python.link, PythonLink::Tcp | PythonLink::None) {
                 permit.mark_sent();
             }
             if let Err(error) = self.await_response(operation, SHUT_DOWN_TIMEOUT, permit).await {
                 tracing::warn!(device = self.path, operation, %error, "a driver failed while it was stopped");
             }
         }
-        if let Some(stream) = &mut self.stream {
-            crate::socket::shut_down(stream).await;
-        }
     }
 
     fn close(&mut self) {
-        (self.is_open, self.stream) = (false, None);
+        self.is_open = false;
+        if !self.is_shared {
+            self.stream = None;
+        }
     }
 }

@@ -26,6 +26,7 @@ const SUBSCRIPTION_ERROR: &str = "subscription_error";
 
 impl PythonDriver {
     pub(super) async fn read_tag(&mut self, tag: usize) -> Result<Reading, DriverError> {
+        self.port.iter_mut().for_each(|port| port.unfinished_setter = None);
         if let Some(reading) = self.reading_without_call(tag) {
             return Ok(reading);
         }
@@ -117,8 +118,11 @@ impl PythonDriver {
         }
         let (has_responded, can_discard) = self.probe_getters(wanted).await?;
         let timeouts = self.timeouts.load(Ordering::Relaxed);
-        sleep(self.device.timeout.min(SETTLE_MIN + self.slowest_getter.saturating_mul(timeouts.saturating_add(1)))).await;
-        if !can_discard || (timeouts > 0 && self.python.link != PythonLink::Tcp) {
+        // Instruments on one line do not respond in order, so this instrument's response says nothing about a late one of another.
+        let is_order_unknown = self.is_shared && timeouts > 0;
+        let usual = SETTLE_MIN + self.slowest_getter.saturating_mul(timeouts.saturating_add(1));
+        sleep(if is_order_unknown { self.device.timeout } else { self.device.timeout.min(usual) }).await;
+        if !can_discard || (timeouts > 0 && matches!(self.python.link, PythonLink::Own | PythonLink::Host)) {
             if self.can_reopen() {
                 self.connect().await?;
             } else if has_responded || timeouts > 0 {

@@ -202,7 +202,7 @@ fn format(format: &Format, case: &Case, required: Required) -> Value {
         Format::Ipv4Address => string("[0-9]+(\\.[0-9]+){3}"),
         Format::Labels => map(string("[+-]?[0-9]+|0x[0-9a-fA-F]+"), of(&Format::Text)),
         Format::BoolLabels => map(keywords(&["false", "true", "0", "1"]), of(&Format::Text)),
-        Format::Link => string("none|own|(tcp|host)://.+:[0-9]+"),
+        Format::Link => string("none|own|(tcp|host)://.+:[0-9]+(\\?.*)?|(visa|serial)://.+"),
         Format::Network => string("[0-9]+(\\.[0-9]+){3}(/[0-9]+)?"),
         Format::NoValueCodes => either(of(&Format::Flag), list(&Format::Number)),
         Format::Poll => either(of(&Format::Duration), json!({ "type": "boolean", "const": false })),

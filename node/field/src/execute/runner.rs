@@ -155,7 +155,10 @@ impl Runner {
     /// Reads the `done` tag and then the readback. In the other order, the readback could be from before the end of the move.
     async fn read_evidence(&self, readback: Option<&Name>) -> (Motion, Result<Sample, String>) {
         let motion = match self.segment.site.tag(&self.record.tag).and_then(|(device, tag)| Some((device, tag.done.as_ref()?))) {
-            Some((device, done)) => Motion::of_done(done, device, self.read_back(Some(&done.tag)).await.0),
+            Some((device, done)) => match self.read_back(Some(&done.tag)).await {
+                (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
+                (reading, _) => Motion::of_done(done, device, reading),
+            },
             None => Motion::Unreported,
         };
         let (reading, shortfall) = self.read_back(readback).await;

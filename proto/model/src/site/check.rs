@@ -90,12 +90,12 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
     check_with(site, UnitSharing::Shared, true)
 }
 
-/// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action can replace a safe value, and
-/// an OPC UA method can have a timeout. Both came with level 4.
+/// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action can replace a safe value, an OPC UA
+/// method can have a timeout, and Python drivers can share a link. All of these came with level 4.
 #[must_use]
 pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec<Problem> {
     let mut findings = Findings::default();
-    findings.allows_method_timeouts = has_stops;
+    (findings.allows_method_timeouts, findings.allows_shared_links) = (has_stops, has_stops);
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
     if let Some(failback) = site.failback.filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX) {

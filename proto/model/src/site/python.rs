@@ -4,6 +4,7 @@ use super::DeviceSpec;
 use super::keys::kinds::*;
 use crate::{Name, Value};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Which side owns the connection to the instrument.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +18,10 @@ pub enum PythonLink {
     Own,
     /// A process on another computer owns the connection. The driver host at the device's address compares epochs.
     Host,
+    /// Like [`Self::Own`], but the runtime opens the VISA resource that the device's address names.
+    Visa,
+    /// Like [`Self::Own`], but the runtime opens the serial port that the device's address names.
+    Serial,
 }
 
 impl PythonLink {
@@ -28,19 +33,35 @@ impl PythonLink {
             Self::Tcp => "tcp",
             Self::Own => "own",
             Self::Host => "host",
+            Self::Visa => "visa",
+            Self::Serial => "serial",
         }
     }
 
     /// Parses the keyword in a site file.
     #[must_use]
     pub fn parse(keyword: &str) -> Option<Self> {
-        [Self::None, Self::Tcp, Self::Own, Self::Host].into_iter().find(|link| link.as_str() == keyword)
+        [Self::None, Self::Tcp, Self::Own, Self::Host, Self::Visa, Self::Serial].into_iter().find(|link| link.as_str() == keyword)
     }
 
     /// Returns whether the node connects to the device's address.
     #[must_use]
     pub const fn has_address(self) -> bool {
         matches!(self, Self::Tcp | Self::Host)
+    }
+
+    /// Returns whether the driver's runtime opens the device's address.
+    #[must_use]
+    pub const fn is_opened_by_runtime(self) -> bool {
+        matches!(self, Self::Visa | Self::Serial)
+    }
+
+    /// Splits a link in a site file into its kind, its address and its options. A missing part is empty.
+    #[must_use]
+    pub fn split(text: &str) -> Option<(Self, &str, &str)> {
+        let Some((scheme, rest)) = text.split_once("://") else { return Some((Self::parse(text)?, "", "")) };
+        let (address, options) = rest.split_once('?').unwrap_or((rest, ""));
+        Some((Self::parse(scheme).filter(|_| !address.is_empty())?, address, options))
     }
 }
 
@@ -58,7 +79,11 @@ keys! {
         /// Up to 64 arguments for `__init__`: numbers, booleans or strings. Every viewer can see them. Not allowed with a `host://` link,
         /// where the host takes `--set`.
         pub settings: BTreeMap<String, Value> => "settings": entries(Format::PythonSettings, value()),
+        /// How long the class's `open()` may take. Default: 10 s more than the device's `timeout`
+        pub open_timeout: Option<Duration> => "open_timeout": duration().between(MILLISECOND, INTERVAL_MAX),
         pub link: PythonLink,
+        /// The part of the link after its `?`, such as `baud=9600&format=8N1`.
+        pub link_options: String,
     }
 }
 
@@ -82,21 +107,26 @@ impl PythonOptions {
 keys! {
     pub(super) PYTHON_DEVICE: DeviceSpec = DeviceSpec::default();
     ".." => self.python: group(&PYTHON_CLASS),
-    /// `"tcp://HOST:PORT"`, `"host://HOST:PORT"`, `"own"`, or `"none"` for a program. See
-    /// [Links and fencing](../../guides/python-drivers.md#links-and-fencing).
+    /// `"tcp://HOST:PORT"`, `"visa://ADDRESS"`, `"serial://PORT"`, `"host://HOST:PORT"`, `"own"`, or `"none"` for a program. See
+    /// [Links to instruments](../../guides/python-links.md).
     "link": custom(Format::Link, link_setting, set_link).required("\"tcp://10.1.0.40:4001\""),
 }
 
 fn link_setting(device: &DeviceSpec) -> Setting {
-    match device.python.as_ref().map(|python| python.link) {
-        Some(link) if link.has_address() => Setting::Word(format!("{}://{}", link.as_str(), device.address)),
-        link => link.map_or(Setting::Absent, |link| Setting::word(link.as_str())),
+    let Some(PythonOptions { link, link_options, .. }) = &device.python else { return Setting::Absent };
+    if matches!(link, PythonLink::Own | PythonLink::None) {
+        return Setting::word(link.as_str());
     }
+    let separator = if link_options.is_empty() { "" } else { "?" };
+    Setting::Word(format!("{}://{}{separator}{link_options}", link.as_str(), device.address))
 }
 
 fn set_link(device: &mut DeviceSpec, setting: Setting) {
     let text = setting.into_string().unwrap_or_default();
-    let (scheme, address) = text.split_once("://").unwrap_or((&text, &device.address));
-    device.python.get_or_insert_default().link = PythonLink::parse(scheme).unwrap_or_default();
-    device.address = address.to_owned();
+    let (link, address, options) = PythonLink::split(&text).unwrap_or_default();
+    let python = device.python.get_or_insert_default();
+    (python.link, python.link_options) = (link, options.to_owned());
+    if !address.is_empty() {
+        address.clone_into(&mut device.address);
+    }
 }

@@ -52,7 +52,8 @@ pub(super) fn parse(format: &Format, value: &DeValue<'_>, case: &Case) -> Parsed
         Format::Labels => labels(value),
         Format::BoolLabels => display::bool_labels(value),
         Format::Link => {
-            let remedy = "write \"tcp://HOST:PORT\", \"host://HOST:PORT\", \"own\" if the class opens it, or \"none\" for a program";
+            let remedy = "write \"tcp://HOST:PORT\", \"visa://ADDRESS\", \"serial://PORT\", \"host://HOST:PORT\", \"own\" if the class \
+                          opens it, or \"none\" for a program";
             word(value, link, "a valid link", remedy)
         }
         Format::Network => {
@@ -132,8 +133,13 @@ fn address(value: &DeValue<'_>) -> Parsed {
 }
 
 fn link(text: &str) -> Option<PythonLink> {
-    let (scheme, address) = text.split_once("://").map_or((text, None), |(scheme, address)| (scheme, Some(address)));
-    PythonLink::parse(scheme).filter(|link| link.has_address() == address.is_some() && address.is_none_or(values::is_host_port))
+    let (link, address, _) = PythonLink::split(text)?;
+    let is_valid = match link {
+        PythonLink::Tcp | PythonLink::Host => values::is_host_port(address),
+        PythonLink::Visa | PythonLink::Serial => !address.is_empty(),
+        PythonLink::Own | PythonLink::None => address.is_empty(),
+    };
+    is_valid.then_some(link)
 }
 
 fn fence_keyword(value: &DeValue<'_>) -> Parsed {

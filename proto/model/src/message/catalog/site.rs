@@ -172,7 +172,7 @@ messages! {
     name_heartbeat_tag() "name a writable bool, or a whole number without scale and limits";
     heartbeat_tag_is_protected(tag) "{tag} has write protection, which a heartbeat would bypass";
     name_unprotected_tag() "name a tag without interlock, dangerous, action and select";
-    python_link_is_shared(other, address) "{other} is also at {address}, and a Python driver cannot share its link";
+    python_link_is_shared(other, address) "{other} is also at {address}, and only Python drivers with the same tcp, visa or serial link can share one, from feature level 4";
     merge_python_classes() "put the tags of both devices into one class, or correct the address";
     line_in_two_segments(other, segment) "{other} of {segment} is on the same line, so two owners would receive each other's responses";
     put_both_into_one_segment() "put both into one segment";
@@ -411,6 +411,10 @@ messages! {
     example_class() "write it like \"Furnace\", without a module";
     wrong_placeholder_address(address) "its address is not {address}";
     apply_site_from_file() "apply the site from a file";
+    invalid_link_address(address) "{address} is not an address of this kind of link";
+    example_link() "write it like \"visa://GPIB0::24::INSTR\" or \"serial:///dev/ttyUSB0\"";
+    invalid_link_option(option) "{option} is not an option of this link, or is repeated";
+    list_link_options() "serial and visa take baud=9600&format=8N1&flow=rtscts, visa takes backend=@py, and tcp and serial take gpib=24";
     host_has_own_gate() "a driver host has a built-in gate";
     no_connection_to_fence() "the node has no connection that could be fenced";
     remove_or_use_host() "remove it, or use link = \"host://...\"";

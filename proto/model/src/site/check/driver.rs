@@ -112,10 +112,9 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
     let (mut connections, mut lines, mut links) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (name, device) in &site.devices {
         findings.within(&["devices", name.as_str()], |findings| {
-            let (first, driver) = *links.entry(&device.address).or_insert((name, device.driver));
-            if first != name && [driver, device.driver].contains(&DriverKind::Python) {
-                let message = msg!(python_link_is_shared, first, device.address);
-                return findings.error(&[], message, msg!(merge_python_classes));
+            let (first_name, first) = *links.entry(&device.address).or_insert((name, device));
+            if first_name != name && [first.driver, device.driver].contains(&DriverKind::Python) {
+                return python::check_shared_link(findings, device, (first_name, first));
             }
             check_connection(findings, device, *connections.entry((&device.address, &device.segment)).or_insert((name, device)));
             if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {

@@ -16,6 +16,8 @@ pub(super) struct Findings {
     path: Vec<String>,
     /// Whether the feature level allows a timeout for an OPC UA method.
     pub(super) allows_method_timeouts: bool,
+    /// Whether Python drivers may share a link.
+    pub(super) allows_shared_links: bool,
 }
 
 impl Findings {
