@@ -10,6 +10,7 @@ const FILES: &[&str] = &[
     "error",
     "driver",
     "site",
+    "site_edit",
     "tag",
     "array",
     "command",

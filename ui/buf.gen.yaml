@@ -19,6 +19,7 @@ inputs:
       - ../proto/labkeeper/v1/live.proto
       - ../proto/labkeeper/v1/logbook.proto
       - ../proto/labkeeper/v1/outage.proto
+      - ../proto/labkeeper/v1/site_edit.proto
       - ../proto/labkeeper/v1/preset.proto
       - ../proto/labkeeper/v1/run.proto
       - ../proto/labkeeper/v1/screen.proto

@@ -3,6 +3,7 @@
 
 use crate::bus::{BusFactory, BusHandle};
 use crate::driver::DriverError;
+use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
@@ -93,6 +94,16 @@ pub trait Descriptor: Sync {
     /// Lists the variables of a server for an import, over a connection of its own. It writes nothing.
     fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
         Box::pin(async { Err(DriverError::permanent(format!("the driver {} cannot list a device's variables", request.driver.as_str()))) })
+    }
+
+    /// Suggests tags for a device, with their present values. It must not disturb the owner of a controlled device.
+    fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(request.browse())
+    }
+
+    /// Returns whether the query of an exploration cannot change the device.
+    fn is_repeatable(&self, _device: &DeviceSpec, _query: &str) -> bool {
+        true
     }
 }
 

@@ -26,6 +26,7 @@ pub mod computed;
 mod descriptor;
 pub mod driver;
 pub mod epics;
+pub mod explore;
 pub mod gate;
 pub mod health;
 pub mod line;

@@ -15,6 +15,7 @@ use labkeeper_api::status::StatusSource;
 use labkeeper_api::stillness::Stillness;
 use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
+use labkeeper_drivers::explore::DeviceAccess;
 use labkeeper_drivers::mqtt;
 use labkeeper_field::execute::reporter::CommandReportQueue;
 use labkeeper_field::history_copies;
@@ -118,6 +119,7 @@ impl NodeContext {
             peers: peers.clone(),
             health: Arc::default(),
             buses: Arc::default(),
+            devices: DeviceAccess { source: config.field_source, logins: broker_access(&cluster, &config) },
             readings_taken: Arc::new(AtomicU64::new(0)),
             rate_milli: Arc::new(AtomicU64::new(0)),
             started: std::time::Instant::now(),
@@ -393,9 +395,7 @@ impl NodeContext {
     }
 
     fn mqtt(&self) -> mqtt::BrokerAccess {
-        let [.., a, b, c, d] = self.cluster.identity().map(|identity| identity.site_id).unwrap_or_default();
-        let password = Some(secret::mqtt_password(self.cluster.clone(), self.config.mqtt_password_file.clone()));
-        mqtt::BrokerAccess { site: u32::from_be_bytes([a, b, c, d]), password, certificates: self.config.mqtt_ca_file.clone() }
+        broker_access(&self.cluster, &self.config)
     }
 
     pub(crate) fn probes(&self) -> ProbeContext {
@@ -472,4 +472,10 @@ fn find_ui_file(path: &str) -> Option<http::UiFile> {
         content_type: asset.content_type,
         is_immutable: asset.immutable,
     })
+}
+
+fn broker_access(cluster: &Cluster, config: &NodeConfig) -> mqtt::BrokerAccess {
+    let [.., a, b, c, d] = cluster.identity().map(|identity| identity.site_id).unwrap_or_default();
+    let password = Some(secret::mqtt_password(cluster.clone(), config.mqtt_password_file.clone()));
+    mqtt::BrokerAccess { site: u32::from_be_bytes([a, b, c, d]), password, certificates: config.mqtt_ca_file.clone() }
 }

@@ -3,7 +3,11 @@
 use super::LineDriver;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
+use crate::driver::DriverError;
+use crate::explore::Exploration;
 use crate::open::BusParts;
+use crate::variable::Catalog;
+use futures::future::BoxFuture;
 use labkeeper_model::site::DeviceSpec;
 
 pub(crate) struct Line;
@@ -15,5 +19,13 @@ impl Descriptor for Line {
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
         Capabilities::of_shared_line(device)
+    }
+
+    fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(super::explore::explore(request))
+    }
+
+    fn is_repeatable(&self, device: &DeviceSpec, query: &str) -> bool {
+        super::explore::is_repeatable(device, query)
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod command_set;
 mod connection;
 pub(crate) mod descriptor;
 mod driver;
+mod explore;
 mod failed_queries;
 pub(crate) mod framing;
 mod query;

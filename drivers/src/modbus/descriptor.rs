@@ -3,7 +3,11 @@
 use super::ModbusDriver;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
+use crate::driver::DriverError;
+use crate::explore::Exploration;
 use crate::open::BusParts;
+use crate::variable::Catalog;
+use futures::future::BoxFuture;
 use labkeeper_model::site::{DeviceSpec, DriverKind};
 
 pub(crate) struct Modbus;
@@ -21,5 +25,9 @@ impl Descriptor for Modbus {
     fn probe_answers(&self, response: String) -> Vec<String> {
         let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(&response) else { return vec![response] };
         values.iter().map(|value| value.as_bool().map_or_else(|| value.to_string(), |bit| u8::from(bit).to_string())).collect()
+    }
+
+    fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(super::explore::explore(request))
     }
 }

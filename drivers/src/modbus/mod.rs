@@ -17,6 +17,7 @@ pub(crate) mod descriptor;
 mod driver;
 mod echo;
 pub mod exception;
+mod explore;
 pub mod fence;
 mod link_options;
 pub mod mbap;

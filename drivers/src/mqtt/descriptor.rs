@@ -3,7 +3,11 @@
 use super::MqttDriver;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
+use crate::driver::DriverError;
+use crate::explore::Exploration;
 use crate::open::BusParts;
+use crate::variable::Catalog;
+use futures::future::BoxFuture;
 use labkeeper_model::site::{DeviceSpec, TagSpec};
 use std::sync::Arc;
 
@@ -26,5 +30,9 @@ impl Descriptor for Mqtt {
 
     fn can_keep_connection(&self, old: &DeviceSpec, new: &DeviceSpec) -> bool {
         old.driver == new.driver && old.mqtt.login == new.mqtt.login
+    }
+
+    fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(super::explore::explore(request))
     }
 }

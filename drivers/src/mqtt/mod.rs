@@ -17,6 +17,7 @@ mod access;
 mod command;
 pub(crate) mod descriptor;
 mod driver;
+mod explore;
 mod listen;
 mod packet;
 mod publisher;

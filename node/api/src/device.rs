@@ -99,7 +99,7 @@ impl Services {
 
 /// Finds the first configured device that has the address, or whose fencing gate has it. Two addresses match if their text is equal or if
 /// they resolve to the same host and port.
-async fn find_device_at<'a>(site: &'a SiteSpec, address: &str) -> Option<(&'a Name, &'a DeviceSpec)> {
+pub(crate) async fn find_device_at<'a>(site: &'a SiteSpec, address: &str) -> Option<(&'a Name, &'a DeviceSpec)> {
     let (_, port) = address.rsplit_once(':')?;
     let mut same_port = vec![];
     for (name, device) in &site.devices {

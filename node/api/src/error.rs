@@ -52,6 +52,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::NotSecured | E::PersonExists | E::LastAdmin | E::SecretInUse | E::CountersignatureNeeded | E::CannotCountersign => {
             (Code::FailedPrecondition, 409)
         }
+        E::BrowserEditingOff => (Code::FailedPrecondition, 409),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
         E::TooLarge => (Code::ResourceExhausted, 413),
         E::UnknownDocument => (Code::NotFound, 404),

@@ -9,11 +9,12 @@ use crate::commit::Proposals;
 use crate::error::ApiError;
 use crate::formula_preview;
 use crate::interruptions::SiteEdit;
+use crate::site_edit::SiteHistory;
 use crate::site_request::SiteRequest;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
-use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
+use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin, undone_edit};
 use labkeeper_model::access::Permission;
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
@@ -23,6 +24,7 @@ use labkeeper_raft::codec::CodecError;
 use labkeeper_raft::{Cluster, codec, run_blocking};
 use prost::Message as _;
 use rustix::time::{ClockId, clock_gettime};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
@@ -47,9 +49,14 @@ static APPLY_LOCK: Mutex<()> = Mutex::const_new(());
 /// permission.
 ///
 /// # Errors
-/// Fails if the configuration has changed since the previous page.
+/// Fails if the configuration has changed since the previous page, or if the requested version is not kept.
 pub async fn get(cluster: &Cluster, request: v1::GetSiteRequest) -> Result<v1::GetSiteResponse, ApiError> {
-    let (version, site) = cluster.read(|machine| (machine.site_version(), machine.site().clone()));
+    let (mut version, mut site) = cluster.read(|machine| (machine.site_version(), machine.site().clone()));
+    if request.version > 0 && request.version != version {
+        let _ = crate::presets::try_catch_up(cluster).await;
+        let history = cluster.read(SiteHistory::of);
+        (version, site) = (request.version, Arc::new(run_blocking(|| history.site_at(request.version))?));
+    }
     if version == 0 {
         return Ok(v1::GetSiteResponse::default());
     }
@@ -80,6 +87,11 @@ pub fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1::Device
 /// Fails if the message is malformed, or if other plans take too long.
 pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Result<v1::PlanSiteResponse, ApiError> {
     let SiteRequest { request, encoded_site } = request;
+    plan_parsed(tags, || parse(request.site, encoded_site)).await
+}
+
+/// Plans the configuration that `parse` returns.
+pub(crate) async fn plan_parsed(tags: &Tags, parse: impl FnOnce() -> Result<SiteSpec, ApiError>) -> Result<v1::PlanSiteResponse, ApiError> {
     let cluster = &tags.cluster;
     wait_for_lease_terms(cluster).await;
     if cluster.read(Machine::feature_level) < FeatureLevel::NEWEST {
@@ -89,7 +101,7 @@ pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Res
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| {
-        let site = parse(request.site, encoded_site)?;
+        let site = parse()?;
         let sample = |path: &TagPath| {
             tags.with_readings(|machine, readings| {
                 let sample = readings.sample(path, machine.site().tag(path)?.0);
@@ -106,7 +118,7 @@ pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Res
         let needs_level =
             if cluster.read(Machine::feature_level) < FeatureLevel::Four { formula_preview::level_warning(&site) } else { None };
         let broken = crate::documents::broken_by(&cluster.read(|machine| machine.documents().clone()), &old, &site);
-        Ok(cluster.read(|machine| {
+        let (mut plan, versions) = cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
             plan.problems.extend(needs_level);
@@ -117,15 +129,23 @@ pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Res
                 plan.problems.extend((!machine.site().routes.is_empty()).then(redaction_warning));
             }
             let problems = plan.problems.iter().map(Into::into).collect();
-            v1::PlanSiteResponse {
+            let plan = v1::PlanSiteResponse {
                 base_version: machine.site_version(),
                 changes: plan.changes,
                 problems,
                 interruptions,
                 formulas,
                 level: machine.feature_level().number(),
-            }
-        }))
+                undone_edits: vec![],
+            };
+            (plan, machine.site_versions().clone())
+        });
+        for change in plan.changes.iter().filter(|_| versions.iter().any(|version| version.is_from_browser)) {
+            let Some(edit) = undone_edit(&versions, change) else { continue };
+            let (change, actor) = (change.clone(), edit.actor.clone());
+            plan.undone_edits.push(v1::UndoneEdit { change, version: edit.number, actor, time_unix_ns: edit.time.0 });
+        }
+        Ok(plan)
     })
 }
 
@@ -135,17 +155,29 @@ pub async fn plan(tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Res
 /// Fails if the message is malformed, the configuration is too slow to apply, too many requests are pending, or no quorum commits it in
 /// time.
 pub async fn apply(cluster: &Proposals, request: SiteRequest<v1::ApplySiteRequest>) -> Result<v1::ApplySiteResponse, ApiError> {
+    let bytes = request.encoded_len();
+    let SiteRequest { request, encoded_site } = request;
+    let origin = RequestOrigin::new(request.actor, request.reason);
+    apply_parsed(cluster, bytes, || parse(request.site, encoded_site), request.expected_version, origin).await
+}
+
+/// Applies the configuration that `parse` returns. `bytes` is its encoded size.
+pub(crate) async fn apply_parsed(
+    cluster: &Proposals,
+    bytes: usize,
+    parse: impl FnOnce() -> Result<SiteSpec, ApiError>,
+    expected_version: Option<u64>,
+    origin: RequestOrigin,
+) -> Result<v1::ApplySiteResponse, ApiError> {
     let _slot = cluster.admit()?;
     wait_for_lease_terms(cluster).await;
     let _guard = lock_with_timeout(&APPLY_LOCK).await?;
-    let bytes = request.encoded_len();
-    let SiteRequest { request, encoded_site } = request;
     let replication = REPLICATION_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
     // The entry is transferred twice: to the leader, and from there to the followers.
     let commit_timeout = APPLY_TIMEOUT + max_transfer_time(bytes) * 2;
     let (site, warnings) = run_blocking(|| {
         let started = thread_cpu_time();
-        let site = parse(request.site, encoded_site)?;
+        let site = parse()?;
         cluster.read(|machine| {
             std::hint::black_box(machine.plan_site(&site));
             check_cost(owner_lease_terms(machine), replication + thread_cpu_time().saturating_sub(started))
@@ -156,8 +188,7 @@ pub async fn apply(cluster: &Proposals, request: SiteRequest<v1::ApplySiteReques
         let warnings = labkeeper_model::site::check(&site).iter().chain(&of_nodes).chain(&broken).map(Into::into).collect();
         Ok::<_, ApiError>((site, warnings))
     })?;
-    let command = Operation::ApplySite { site, expected_version: request.expected_version }
-        .into_command(RequestOrigin::new(request.actor, request.reason));
+    let command = Operation::ApplySite { site, expected_version }.into_command(origin);
     let command = cluster.auth().authorize_command(command).await?;
     let proposed = cluster.propose(command, Instant::now() + commit_timeout).await.map_err(wire::propose_error)?;
     let log_index = proposed.log_index;
@@ -184,7 +215,7 @@ async fn wait_for_lease_terms(cluster: &Cluster) {
     let _ = timeout(FIRST_SESSION_WAIT, opened).await;
 }
 
-async fn lock_with_timeout(lock: &Mutex<()>) -> Result<MutexGuard<'_, ()>, ApiError> {
+pub(crate) async fn lock_with_timeout(lock: &Mutex<()>) -> Result<MutexGuard<'_, ()>, ApiError> {
     let busy = |_| ApiError::new(ErrorCode::Overloaded, "this node is busy with other site configurations");
     timeout(APPLY_TIMEOUT, lock.lock()).await.map_err(busy)
 }

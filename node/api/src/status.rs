@@ -42,6 +42,8 @@ pub struct StatusSource {
     pub health: Arc<Health>,
     /// The running buses.
     pub buses: Arc<BusRegistry>,
+    /// The settings for connections to devices that are not configured yet.
+    pub devices: labkeeper_field::explore::DeviceAccess,
     /// The number of readings taken since the node started.
     pub readings_taken: Arc<AtomicU64>,
     /// Readings per second, measured over the last second, in thousandths.

@@ -40,6 +40,8 @@ pub use node::NodeConfig;
 pub use preset::{PRESET_ROWS_MAX, Preset, PresetRow};
 pub use profiles::Profile;
 pub use samples::{ConfiguredTag, DayMonthOrder, OptionHints, Samples, SamplesFormat, Zone, parse_samples, tag_lookup};
+pub use site::edit::{KeyEdit, edit_site, keys_at, parse_device, tag_keys};
+pub use site::pull::pull;
 pub use site::read::SiteFile;
 pub use site::schema::site_schema;
 pub use site::write::to_toml;

@@ -30,5 +30,13 @@ pub mod start_clock;
 pub mod telemetry;
 
 pub use execute::settling::may_start_late;
+pub use labkeeper_drivers::line::check as check_patterns;
 pub use labkeeper_drivers::{capabilities, descriptor};
 pub use labkeeper_ownership::earlier_trips::may_have_been_made_safe;
+
+/// The types with which the API reads a device whose tags a user is choosing.
+pub mod explore {
+    pub use labkeeper_drivers::driver::Reading;
+    pub use labkeeper_drivers::explore::{ControlledDevice, DeviceAccess, Exploration};
+    pub use labkeeper_drivers::variable::{Catalog, Variable};
+}

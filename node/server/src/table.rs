@@ -18,8 +18,8 @@ use labkeeper_api::documents::{self, screens};
 use labkeeper_api::presets::{self, capture, compare, restores};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
-    access, alarms, arrays, audit, cluster, commands, control, device, drain, interlocks, keys, logbook, measure, metrics, notifications,
-    operate, outage, recovery, runs, set_and_measure, site, site_time, tree_routing, voters,
+    access, alarms, arrays, audit, cluster, commands, control, device, drain, explore, interlocks, keys, logbook, measure, metrics,
+    notifications, operate, outage, recovery, runs, set_and_measure, site, site_edit, site_time, tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_proto::Call;
@@ -149,6 +149,13 @@ pub(crate) fn row(call: Call) -> Rpc {
         PlanSite    => unary(VIEW,           site::plan)   .post("/api/v1/site/plan", site_body).large(),
         ApplySite   => unary(CONFIGURE_SITE, site::apply)  .post("/api/v1/site/apply", site_body).large(),
         ProbeDevice => unary(CONFIGURE,      device::probe).grpc_only(),
+
+        // The forms of the web UI
+        GetSiteSchema    => unary(VIEW,           site_edit::schema)  .get("/api/v1/site/schema", no_query),
+        GetSiteKeys      => unary(VIEW,           site_edit::keys)    .post("/api/v1/site/keys", body),
+        ListSiteVersions => unary(VIEW,           site_edit::versions).get("/api/v1/site/versions", no_query),
+        EditSite         => unary(CONFIGURE_SITE, site_edit::edit)    .post("/api/v1/site/edit", large_body),
+        ExploreDevice    => unary(CONFIGURE_SITE, explore::explore)   .post("/api/v1/site/explore", body),
 
         // The cluster
         GetClusterStatus => unary(VIEW,            cluster::status)         .get("/api/v1/cluster", queries::cluster)

@@ -100,6 +100,7 @@ fn site() -> SiteSpec {
         phone_writes: true,
         resume_within: Duration::from_secs(60),
         resume_unattended: true,
+        browser_editing: false,
         segments: BTreeMap::from([(name_of("cryo"), cryo), (name_of("hall"), SegmentSpec::default())]),
         devices: BTreeMap::from([(name_of("chiller-1"), device), (name_of("chiller-2"), bare)]),
         groups: BTreeMap::from([(name_of("cryostat"), vec![name_of("chiller-1"), name_of("chiller-2")])]),

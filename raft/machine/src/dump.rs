@@ -27,6 +27,8 @@ pub struct Dump {
     pub site: Arc<SiteSpec>,
     /// The version of the configuration; 0 before the first.
     pub site_version: u64,
+    /// The recent versions of the configuration, oldest first.
+    pub site_versions: crate::SiteVersions,
     pub nodes: BTreeMap<NodeId, NodeInfo>,
     /// The ownership of every segment, including removed segments.
     pub ownerships: BTreeMap<String, Ownership>,

@@ -89,6 +89,7 @@ pub use reply::{ApplyResult, Effect, Rejection, Reply};
 pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;
 pub use site::diff::diff;
+pub use site::versions::{BROWSER, SiteVersion, SiteVersions, site_at, undone_edit};
 pub use state::{
     ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachReport, ReconcileOutcome, Session,
     Setpoint, TagCommand, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,
@@ -114,6 +115,7 @@ pub struct Machine {
     previous_clusters: Vec<PreviousCluster>,
     site: Arc<SiteSpec>,
     site_version: u64,
+    site_versions: SiteVersions,
     nodes: BTreeMap<NodeId, NodeInfo>,
     /// Includes removed segments: if a segment came back with a smaller epoch, a stale owner would pass the fence.
     ownerships: BTreeMap<String, Ownership>,

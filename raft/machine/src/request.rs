@@ -246,7 +246,7 @@ impl Machine {
             Operation::ResolveOutage { work, resume } => self.resolve_outage(&work, resume, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor, effects),
-            Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),
+            Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, &origin, effects),
             Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
             Operation::SetAllowedVoters { nodes } => self.set_allowed_voters(nodes, actor, reason),
             Operation::RemoveNode { id } => self.remove_node(id, actor, effects),

@@ -97,7 +97,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
             Kind::Notice(v1::NoticeCommandRecord { kind: Some(Notice::Test(test)) })
         }
         Operation::ApplySite { site, expected_version } => {
-            Kind::ApplySite(v1::ApplySite { site: Some(site.into()), expected_version: *expected_version, actor, reason })
+            Kind::ApplySite(v1::ApplySite { site: Some(site.into()), expected_version: *expected_version, actor, reason, client })
         }
         Operation::SetDraining { node, draining } => {
             Kind::SetDraining(v1::SetDraining { node_id: node.0, draining: *draining, actor, reason })

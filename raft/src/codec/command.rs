@@ -188,7 +188,7 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::RemoveNode(remove) => Operation::RemoveNode { id: NodeId(remove.node_id) }.into_command(RequestOrigin::new(remove.actor, "")),
         Kind::ApplySite(apply) => {
             Operation::ApplySite { site: required("site", apply.site)?.try_into()?, expected_version: apply.expected_version }
-                .into_command(RequestOrigin::new(apply.actor, apply.reason))
+                .into_command(RequestOrigin::new(apply.actor, apply.reason).with_client(apply.client))
         }
         Kind::SubmitSetpoint(submit) => setpoint_from_wire(submit)?,
         Kind::ReportCommands(report) => LogCommand::ReportCommands {

@@ -31,6 +31,7 @@ mod restores;
 pub mod rpc;
 pub mod runs;
 pub mod site;
+mod site_versions;
 pub mod snapshot;
 pub(crate) mod uploads;
 

@@ -52,6 +52,12 @@ fn encode_by_device(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(S
     paths.iter().find_map(|path| replace_field(&message, path, &devices)).map(|(encoded, _)| encoded)
 }
 
+/// Returns the size of a configuration as a `v1::Site`, in bytes.
+#[must_use]
+pub fn encoded_len(site: &SiteSpec) -> usize {
+    encode(site, IN_SITE, |site| v1::Site::from(&site).encode_to_vec()).len()
+}
+
 /// Decodes a `v1::Site`.
 ///
 /// # Errors

@@ -21,7 +21,13 @@ fn example_site() -> SiteSpec {
 
 /// Encodes the command that applies a site with the generated code alone.
 fn generated_command(site: &SiteSpec, is_authenticated: bool) -> Vec<u8> {
-    let apply = v1::ApplySite { site: Some(site.into()), expected_version: Some(7), actor: "ann".into(), reason: "a new chiller".into() };
+    let apply = v1::ApplySite {
+        site: Some(site.into()),
+        expected_version: Some(7),
+        actor: "ann".into(),
+        reason: "a new chiller".into(),
+        client: String::new(),
+    };
     let record = v1::CommandRecord { kind: Some(Kind::ApplySite(apply)) };
     if !is_authenticated {
         return record.encode_to_vec();

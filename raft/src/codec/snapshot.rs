@@ -121,6 +121,7 @@ fn encode_head(dump: &Dump) -> Vec<u8> {
 /// Encodes the small fields after the audit entries.
 fn encode_tail(dump: &Dump) -> Vec<u8> {
     let tail = v1::Snapshot {
+        site_versions: dump.site_versions.iter().map(|version| super::site_versions::to_wire(version)).collect(),
         audit_next: dump.audit_next,
         audit_anchor: dump.audit_anchor.to_vec(),
         sessions: sessions_to_wire(&dump.sessions),
@@ -175,6 +176,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         site_id,
         site: Arc::new(site::decode(&required("site", (!sites.is_empty()).then(|| sites.concat()))?)?),
         site_version: snapshot.site_version,
+        site_versions: convert_all(snapshot.site_versions, super::site_versions::from_wire)?,
         nodes: convert_all(snapshot.nodes, |state| Ok((NodeId(state.id), node_from_wire(required("nodes.node", state.node)?)?)))?,
         ownerships: convert_all(snapshot.ownerships, ownership_from_wire)?,
         sessions: convert_all(snapshot.sessions, session_from_wire)?,

@@ -45,7 +45,7 @@ pub(super) fn alarm<'d>(tag: &'d mut dyn TableLike, name: &str) -> Option<&'d mu
 }
 
 /// Returns the index of an alarm in its tag's list.
-pub(super) fn alarm_index(tag: &mut dyn TableLike, name: &str) -> Option<usize> {
+pub(crate) fn alarm_index(tag: &mut dyn TableLike, name: &str) -> Option<usize> {
     match tag.get("alarms")? {
         Item::Value(Value::Array(list)) => list.iter().position(|value| value.as_inline_table().is_some_and(|table| is_named(table, name))),
         Item::ArrayOfTables(list) => list.iter().position(|table| is_named(table, name)),
@@ -54,7 +54,7 @@ pub(super) fn alarm_index(tag: &mut dyn TableLike, name: &str) -> Option<usize> 
 }
 
 /// Appends an alarm to a tag's list.
-pub(super) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
+pub(crate) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
     if let Some(Item::ArrayOfTables(list)) = tag.get_mut("alarms") {
         return list.push(alarm.into_table());
     }
@@ -62,7 +62,16 @@ pub(super) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
     let Some(list) = list.as_array_mut() else { return };
     let mut element = Value::InlineTable(alarm);
     match list.iter().last() {
-        Some(previous) => *element.decor_mut() = previous.decor().clone(),
+        Some(previous) => {
+            // Take the indentation of the previous alarm, but not the comment above it.
+            let before = previous.decor().prefix().and_then(RawString::as_str).unwrap_or(" ");
+            let indentation = before.rfind('\n').map_or(" ", |at| &before[at..]);
+            // A comment beside the previous alarm is stored as the end of the list, and must stay on its line.
+            let trailing = list.trailing().as_str().unwrap_or_default().to_owned();
+            let (comment, end) = trailing.split_at(trailing.find('\n').filter(|_| indentation != " ").unwrap_or(0));
+            element.decor_mut().set_prefix(format!("{}{indentation}", comment.trim_end_matches('\r')));
+            list.set_trailing(end);
+        }
         None => {
             element.decor_mut().set_prefix("\n  ");
             list.set_trailing("\n");
@@ -73,7 +82,7 @@ pub(super) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
 }
 
 /// Removes an alarm, and removes the list if it becomes empty.
-pub(super) fn remove_alarm(tag: &mut dyn TableLike, name: &str) {
+pub(crate) fn remove_alarm(tag: &mut dyn TableLike, name: &str) {
     let Some(index) = alarm_index(tag, name) else { return };
     let is_empty = match tag.get_mut("alarms") {
         Some(Item::Value(Value::Array(list))) => {

@@ -14,7 +14,7 @@
 pub(crate) mod cell;
 mod column;
 pub(crate) mod diagnostics;
-mod document;
+pub(crate) mod document;
 mod export;
 pub(crate) mod grid;
 mod import;

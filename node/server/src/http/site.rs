@@ -75,6 +75,7 @@ fn without_tags(site: &SiteSpec) -> SiteSpec {
         phone_writes: site.phone_writes,
         resume_within: site.resume_within,
         resume_unattended: site.resume_unattended,
+        browser_editing: site.browser_editing,
         segments: site.segments.clone(),
         devices: devices.collect(),
         groups: site.groups.clone(),

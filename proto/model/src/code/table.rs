@@ -107,6 +107,9 @@ error_codes! {
     SheetInvalid = 2004, "sheet_invalid",
         "A CSV file of alarms or tags cannot be imported; the site file is unchanged.",
         "Correct the row and column that the message names, and import again.";
+    BrowserEditingOff = 2010, "browser_editing_off",
+        "The site does not accept changes of its configuration from the web UI.",
+        "Change site.toml and run `labkeeper site apply FILE`, or set `browser_editing = true` under [site].";
 
     UnknownTag = 3001, "unknown_tag",
         "The site has no tag with that name.",

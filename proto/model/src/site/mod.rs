@@ -88,6 +88,8 @@ keys! {
         pub resume_within: Duration = Self::RESUME_WITHIN_DEFAULT => "resume_within": duration(),
         /// Whether ramps, restores and programs continue after any outage, without a check of their setpoints.
         pub resume_unattended: bool => "resume_unattended": flag(),
+        /// Whether users with the `configure` permission can [change the configuration in the web UI](../../guides/edit-in-browser.md).
+        pub browser_editing: bool = true => "browser_editing": flag(),
         pub segments: BTreeMap<Name, SegmentSpec>,
         /// Device names are unique within the site.
         pub devices: BTreeMap<Name, DeviceSpec>,

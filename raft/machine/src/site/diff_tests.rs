@@ -91,6 +91,7 @@ fn changed_fields_show_both_values() {
     check(|site, _, _| site.failback = None, &["~ site.failback: 30s -> off"]);
     check(|site, _, _| site.timezone = "Asia/Tokyo".into(), &["~ site.timezone: \"\" -> \"Asia/Tokyo\""]);
     check(|site, _, _| site.phone_writes = true, &["~ site.phone_writes: false -> true"]);
+    check(|site, _, _| site.browser_editing = false, &["~ site.browser_editing: true -> false"]);
     check(|site, _, _| site.resume_within *= 2, &["~ site.resume_within: 300s -> 600s"]);
     check(|site, _, _| site.resume_unattended = true, &["~ site.resume_unattended: false -> true"]);
     check(|_, _, tag| tag.display.digits = Some(5), &["~ devices.chiller-1.tags.setpoint.digits: none -> 5"]);

@@ -5,10 +5,12 @@
 //! a setpoint, and its first revision is 1.
 
 pub(crate) mod diff;
+pub(crate) mod versions;
 
 use crate::audit::AuditEvent;
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::request::RequestOrigin;
 use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
@@ -43,10 +45,10 @@ impl Machine {
         &mut self,
         site: SiteSpec,
         expected_version: Option<u64>,
-        actor: &str,
-        reason: &str,
+        origin: &RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
+        let (actor, reason) = (origin.actor.as_str(), origin.reason.as_str());
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if let Some(expected) = expected_version.filter(|expected| *expected != self.site_version) {
@@ -67,6 +69,9 @@ impl Machine {
         self.site_version = self.site_version.saturating_add(1);
         self.record_device_moves(&site, self.site_version);
         let previous = std::mem::replace(&mut self.site, Arc::new(site));
+        if self.feature_level() >= FeatureLevel::Four {
+            self.record_site_version(&previous, &changes, origin);
+        }
         effects.push(Effect::SiteChanged);
         let detail = self.describe_site_change(&changes);
         let versions = [self.site_version.saturating_sub(1), self.site_version].map(|version| format!("version {version}"));

@@ -130,6 +130,14 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         CheckHistory => request!(CheckHistoryRequest { read: true }).succeeds(),
         PlanSite => request!(PlanSiteRequest { site: slow_to_validate(site) }).succeeds(),
         ApplySite => request!(ApplySiteRequest { site: slow_to_validate(site), actor: "test".into() }),
+        GetSiteKeys => request!(GetSiteKeysRequest { path: vec![] }).succeeds(),
+        EditSite => request!(EditSiteRequest {
+            base_version: 1,
+            dry_run: true,
+            edits: vec![v1::KeyEdit { path: vec!["devices".into()], json: long_text() }]
+        }),
+        ExploreDevice => request!(ExploreDeviceRequest { json: long_text() }),
+        GetSiteSchema | ListSiteVersions => Request::default().succeeds(),
         ListAlarms => request!(ListAlarmsRequest { all: true }).query("all=true").succeeds(),
         WatchAlarms => request!(WatchAlarmsRequest { all: true }).succeeds(),
         ListAlarmJournal => request!(ListAlarmJournalRequest { limit: u32::MAX }).query("limit=1000").succeeds(),

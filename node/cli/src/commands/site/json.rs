@@ -91,6 +91,9 @@ pub(crate) struct PlanJson {
     interruptions: Vec<InterruptionJson>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     formulas: Vec<FormulaJson>,
+    /// The changes that would undo edits in the browser.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    undone_edits: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -115,6 +118,7 @@ impl From<v1::PlanSiteResponse> for PlanJson {
     fn from(plan: v1::PlanSiteResponse) -> Self {
         Self {
             base_version: plan.base_version,
+            undone_edits: plan.undone_edits.into_iter().map(|edit| edit.change).collect(),
             changes: plan.changes,
             problems: problems(plan.problems),
             interruptions: interruptions(plan.interruptions),

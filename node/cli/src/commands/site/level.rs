@@ -20,6 +20,9 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
     if site.resume_unattended || site.resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
         return Err(CliError::failed(ErrorCode::LevelNeeded, "site.resume_within and site.resume_unattended require feature level 4"));
     }
+    if !site.browser_editing {
+        return Err(CliError::failed(ErrorCode::LevelNeeded, "site.browser_editing requires feature level 4"));
+    }
     if let Some((name, _)) = site.publish.iter().find(|(_, publish)| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types)) {
         return Err(CliError::failed(ErrorCode::LevelNeeded, format!("publish.{name}.ioc_types requires feature level 4")));
     }

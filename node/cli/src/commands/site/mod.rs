@@ -12,6 +12,7 @@ pub(crate) mod lint;
 pub(crate) mod notify;
 pub(crate) mod probe;
 pub(crate) mod profile;
+mod pull;
 mod variables;
 
 use crate::client::failure::FailureKind;
@@ -47,6 +48,8 @@ pub(crate) enum SiteCommand {
     Plan(FileArgs),
     /// Show the changes of a site file and apply them
     Apply(ApplyArgs),
+    /// Write the changes that were made in the browser into a site file, and keep its comments
+    Pull(pull::PullArgs),
     /// Print the active site configuration as a site file
     Show(ClientArgs),
     /// Export alarms or tags to a CSV file
@@ -88,6 +91,9 @@ pub(crate) struct ApplyArgs {
     /// Apply only if the active configuration still has this version, which `site show` prints
     #[arg(long, value_name = "VERSION")]
     base_version: Option<u64>,
+    /// Apply the file even if it undoes changes that were made in the browser
+    #[arg(long)]
+    overwrite: bool,
 }
 
 /// Runs the command.
@@ -101,6 +107,7 @@ pub(crate) async fn run(command: SiteCommand) -> Result<(), CliError> {
         SiteCommand::Schema => Output { json: true }.json(&site_schema(), JsonLayout::Document),
         SiteCommand::Plan(args) => plan(&args).await,
         SiteCommand::Apply(args) => apply(args).await,
+        SiteCommand::Pull(args) => pull::run(&args).await,
         SiteCommand::Show(args) => show(&args).await,
         SiteCommand::Export(args) => csv::run_export(&args).await,
         SiteCommand::Import(args) => csv::run_import(&args).await,
@@ -162,6 +169,9 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     if plan.base_version > 0 && plan.changes.is_empty() {
         let response = v1::ApplySiteResponse { version: plan.base_version, problems: warnings, ..v1::ApplySiteResponse::default() };
         return if output.json { output.json(&ApplyJson::new(plan, response), JsonLayout::Document) } else { Ok(()) };
+    }
+    if !plan.undone_edits.is_empty() && !args.overwrite {
+        return Err(pull::undo_refusal(&plan, &args.file.file));
     }
     let should_prompt = !args.yes && !output.json && std::io::stdin().is_terminal();
     if should_prompt && !crate::output::prompt::ask_yes_no("apply?")? {
@@ -240,6 +250,7 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliErro
         let severity = if problem.is_error { "error" } else { "warning" };
         note(format!("{severity}: {}: {}; {}", problem.path.join("."), problem.what, problem.remedy));
     }
+    pull::warn_of_undone_edits(plan);
     match plan.changes.len() {
         0 if plan.base_version > 0 => output.line(format!("no changes: the file matches version {}", plan.base_version)),
         0 => output.line("this would apply an empty site configuration"),
@@ -272,8 +283,13 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
 /// # Errors
 /// Fails if no node responds or the response is malformed.
 pub(crate) async fn fetch_config(args: &ClientArgs) -> Result<(u64, Option<SiteSpec>), CliError> {
+    fetch_version(args, 0).await
+}
+
+/// Fetches one of the recent versions, or the active one for 0.
+async fn fetch_version(args: &ClientArgs, version: u64) -> Result<(u64, Option<SiteSpec>), CliError> {
     let client = Client::new(args)?;
-    let mut request = v1::GetSiteRequest { page_size: PAGE_SIZE, ..Default::default() };
+    let mut request = v1::GetSiteRequest { page_size: PAGE_SIZE, version, ..Default::default() };
     let mut site = None;
     loop {
         let response = client

@@ -56,6 +56,16 @@ impl SiteFile {
     /// Like [`SiteFile::parse`], but also reports the problems that `extra_checks` finds, with their lines. Some checks need code outside
     /// this crate. For example, only a driver can validate its own patterns.
     pub fn parse_with(text: &str, file: &str, extra_checks: impl FnOnce(&SiteSpec) -> Vec<Problem>) -> Result<Self, ConfigError> {
+        Self::parse_beside(text, file, BTreeMap::new(), extra_checks)
+    }
+
+    /// Like [`SiteFile::parse_with`], for a text that leaves out some devices of the site.
+    pub(super) fn parse_beside(
+        text: &str,
+        file: &str,
+        other_devices: BTreeMap<Name, labkeeper_model::site::DeviceSpec>,
+        extra_checks: impl FnOnce(&SiteSpec) -> Vec<Problem>,
+    ) -> Result<Self, ConfigError> {
         let mut source = TomlSource::parse(file, text);
         if !source.is_readable() {
             return Err(ConfigError { code: ErrorCode::SiteUnreadable, findings: source.into_findings() });
@@ -63,7 +73,8 @@ impl SiteFile {
         if !profile::expand(&mut source) {
             return Err(ConfigError { code: ErrorCode::SiteInvalid, findings: source.into_findings() });
         }
-        let site = read_site(&source);
+        let mut site = read_site(&source);
+        site.devices.extend(other_devices);
         check_whole_site(&source, &site, extra_checks(&site));
         let findings = profile::dedup_findings(source.into_findings());
         if findings.iter().any(Finding::is_error) {

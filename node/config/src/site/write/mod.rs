@@ -15,6 +15,10 @@ use toml_edit::{DocumentMut, InlineTable, Item, Table};
 /// Serializes `site` as the text of a site file.
 #[must_use]
 pub fn to_toml(site: &SiteSpec) -> String {
+    to_document(site).to_string()
+}
+
+pub(crate) fn to_document(site: &SiteSpec) -> DocumentMut {
     let mut document = DocumentMut::new();
     document["site"] = Item::Table(plain(&keys::SITE)(site));
     document["segments"] = named_tables(&site.segments, plain(&keys::SEGMENT));
@@ -29,7 +33,7 @@ pub fn to_toml(site: &SiteSpec) -> String {
     document["publish"] = named_tables(&site.publish, |publish| {
         write_keys(&keys::PUBLISH.keys, &keys::PUBLISH.get(publish), None, Case { is_epics: publish.epics.is_some(), ..Case::default() })
     });
-    document.to_string()
+    document
 }
 
 /// Returns the writer of a table whose keys and defaults depend on nothing outside it.

@@ -192,6 +192,7 @@ fn every_fence_and_safe_value_round_trips() {
     assert_round_trips(&|site| site.failback = None);
     assert_round_trips(&|site| site.resume_within *= 2);
     assert_round_trips(&|site| site.resume_unattended = true);
+    assert_round_trips(&|site| site.browser_editing = false);
     for fencing in [Fencing::LeaseOnly, Fencing::SingleConnection, Fencing::Gate { address: "gate.lab:7502".into() }] {
         assert_round_trips(&|site| site.devices.get_mut("chiller-1").expect("the device").fencing = fencing.clone());
     }

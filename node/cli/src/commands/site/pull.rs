@@ -1,0 +1,94 @@
+//! `labkeeper site pull`: writes the changes that were made in the browser into a site file. Also keeps an older file from undoing them.
+
+use super::csv::replace_file;
+use super::{fetch_version, load, plan_for_level};
+use crate::client::ClientArgs;
+use crate::error::CliError;
+use crate::output::{JsonLayout, Output, note, value};
+use labkeeper_config::{ConfigError, pull, read_text};
+use labkeeper_machine::diff;
+use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_proto::v1;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+
+/// Arguments of `pull`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PullArgs {
+    /// Site file
+    file: PathBuf,
+    /// Make the file match the active configuration, which discards the file's changes that are not applied
+    #[arg(long)]
+    all: bool,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// The result as JSON. Its keys are stable.
+#[derive(Debug, Serialize)]
+struct PullJson {
+    /// The active version.
+    version: u64,
+    /// Null if nothing was written.
+    written: Option<String>,
+    changes: Vec<String>,
+    /// The changes that applying the file would then make.
+    unapplied: Vec<String>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails if the file is invalid, no node responds, or the changes do not fit the file. The file is then unchanged.
+pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
+    let name = args.file.display().to_string();
+    let text = read_text(&args.file, ErrorCode::SiteUnreadable)?;
+    let own = load(&args.file)?.site;
+    let (plan, _) = plan_for_level(&args.client, &mut own.clone()).await?;
+    // A node that has no version yet returns no configuration.
+    let (version, Some(active)) = fetch_version(&args.client, plan.base_version).await? else {
+        return Err(CliError::failed_with(ErrorCode::BadRequest, "the site has no configuration yet", "run `labkeeper site apply FILE`"));
+    };
+    let base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
+        _ if args.all => own,
+        Some(oldest) => fetch_version(&args.client, oldest.saturating_sub(1)).await?.1.unwrap_or(own),
+        None => active.clone(),
+    };
+    let pulled = pull((&text, &name), &base, &active)?;
+    let is_written = !args.dry_run && pulled.text != text;
+    if is_written {
+        let unwritable = |error: std::io::Error| ConfigError::unreadable(ErrorCode::SiteUnreadable, &name, &error.to_string());
+        replace_file(&args.file, &pulled.text).map_err(unwritable)?;
+    }
+    let (changes, unapplied) = (diff(&pulled.before, &pulled.after.site), diff(&active, &pulled.after.site));
+    let output = Output { json: args.client.json };
+    if output.json {
+        return output.json(&PullJson { version, written: is_written.then_some(name), changes, unapplied }, JsonLayout::Document);
+    }
+    changes.iter().try_for_each(|change| output.line(change))?;
+    let outcome = if is_written { format!("written to {name}") } else { "nothing was written".to_owned() };
+    output.line(format!("{} from version {version}; {outcome}", value::count(changes.len(), "change")))?;
+    if !unapplied.is_empty() {
+        note("the file still differs from the site; `site apply` would make these changes, and `site pull --all` discards them:");
+        unapplied.iter().for_each(|change| note(format!("  {change}")));
+    }
+    Ok(())
+}
+
+/// Warns of each edit in the browser that a plan would undo.
+pub(super) fn warn_of_undone_edits(plan: &v1::PlanSiteResponse) {
+    for v1::UndoneEdit { change, version, actor, time_unix_ns } in &plan.undone_edits {
+        let time = value::time_for_display(&value::time(Timestamp(*time_unix_ns)));
+        note(format!("warning: this undoes an edit in the browser (version {version} by {}, {time}): {change}", actor.escape_debug()));
+    }
+}
+
+/// Returns the refusal of a file that would undo edits in the browser.
+pub(super) fn undo_refusal(plan: &v1::PlanSiteResponse, file: &Path) -> CliError {
+    let message = format!("{} would undo {} from the browser", file.display(), value::count(plan.undone_edits.len(), "change"));
+    let remedy = format!("run `labkeeper site pull {}` first, or pass --overwrite", file.display());
+    CliError::failed_with(ErrorCode::SiteConflict, message, &remedy)
+}
