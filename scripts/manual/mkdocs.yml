@@ -37,7 +37,7 @@ markdown_extensions:
 plugins:
   # Words end at punctuation other than an underscore. The `lab.` of a call is dropped, because it would match every error code.
   - search:
-      separator: '[\s\-,:;!=\[\](){}"`/|]+|\b[Ll]ab\.|(?<=\w)\.(?!\d)|&[lg]t;'
+      separator: '[\s\-,:;!=\[\](){}"`/|?]+|\b[Ll]ab\.|(?<=\w)\.(?!\d)|&[lg]t;'
       # The default would drop common words, but `until`, `on` and `get` are names of calls.
       pipeline: [trimmer]
   - mkdocstrings:

@@ -14,12 +14,6 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 
 WORKER_SCRIPT = "assets/javascripts/search-worker.js"
-# The theme starts only one worker.
-WORKER = """if (location.protocol === "file:") {
-  const code = URL.createObjectURL(new Blob([%s], { type: "text/javascript" }));
-  window.Worker = class extends Worker { constructor() { super(code); } };
-}
-"""
 REMOTE_RESOURCE = re.compile(r'<(?:script|link|img|iframe|source)\b[^>]*\b(?:src|href)="(?:https?:)?//[^"]*')
 
 
@@ -33,7 +27,8 @@ def on_config(config: MkDocsConfig) -> None:
 def on_post_build(config: MkDocsConfig) -> None:
     site = Path(config.site_dir)
     [worker] = site.glob("assets/javascripts/workers/search.*.min.js")
-    (site / WORKER_SCRIPT).write_text(WORKER % json.dumps(worker.read_text("utf-8")), "utf-8")
+    adapter = Path(__file__).with_name("search.js").read_text("utf-8")
+    (site / WORKER_SCRIPT).write_text(f"const WORKER_CODE = {json.dumps(worker.read_text('utf-8'))};\n{adapter}", "utf-8")
     index = site / "search/search_index.json"
     index.with_suffix(".js").write_text(f"var __index = {index.read_text('utf-8')}", "utf-8")
     shutil.copyfile(Path(__file__).with_name("manual.css"), site / "assets/manual.css")
