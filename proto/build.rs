@@ -32,6 +32,7 @@ const FILES: &[&str] = &[
     "preset",
     "recovery",
     "run",
+    "run_record",
     "record",
     "record_access",
     "record_alarm",
@@ -46,6 +47,7 @@ const FILES: &[&str] = &[
     "record_outage",
     "record_reply",
     "record_restore",
+    "record_run",
     "snapshot",
 ];
 const PEER: &str = "peer";

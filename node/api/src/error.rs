@@ -59,7 +59,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {
             (Code::NotFound, 404)
         }
-        E::UnknownRestore => (Code::NotFound, 404),
+        E::UnknownRestore | E::UnknownRun => (Code::NotFound, 404),
         E::NotInitialised => (Code::FailedPrecondition, 503),
         E::AlreadyInitialised
         | E::DuplicateNodeName
@@ -94,6 +94,9 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::NoteConflict
         | E::LogbookFull
         | E::RestoreRunning
+        | E::ProgramBusy
+        | E::RunStateConflict
+        | E::RunNotDone
         | E::SelectionNeeded
         | E::StaleSelection
         | E::SelectionOfOther

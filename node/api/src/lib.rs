@@ -43,6 +43,7 @@ pub mod ramp;
 pub mod recovery;
 mod replace;
 pub mod request;
+pub mod run_records;
 pub mod runs;
 pub mod services;
 pub mod set_and_measure;

@@ -9,13 +9,14 @@ use labkeeper_machine::{Operation, RequestOrigin};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
+use labkeeper_raft::codec::run_records::record_to_wire;
 use labkeeper_raft::codec::runs::{append_from_wire, device_from_wire, run_to_wire};
 use std::sync::Arc;
 
 /// Maximum number of steps in a page. Copying their references under the state's lock takes microseconds.
 const PAGE_STEPS_MAX: u32 = 1_000;
 
-fn bad_request(error: &ConvertError) -> ApiError {
+pub(crate) fn bad_request(error: &ConvertError) -> ApiError {
     ApiError::new(ErrorCode::BadRequest, error.to_string())
 }
 
@@ -34,9 +35,18 @@ pub async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::
     let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
     // This is read first, so that a run that is shown as resumed has its extended waits.
     let suspended = cluster.read(|machine| machine.suspension(&Work::Program(device.clone())).is_some());
-    let found = cluster.read(|machine| machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len())));
-    let Some((run, step_count)) = found else { return Ok(v1::GetRunResponse::default()) };
-    Ok(v1::GetRunResponse { suspended, run: Some(run_to_wire(&device, &run)), step_count: u32::try_from(step_count).unwrap_or(u32::MAX) })
+    let (found, record, finished_start) = cluster.read(|machine| {
+        let found = machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len()));
+        let idle_queue = machine.run_records().queues.get(&device).filter(|queue| queue.current.is_none());
+        (found, machine.record_of_journal(&device).cloned(), idle_queue.and_then(|queue| queue.last_start))
+    });
+    Ok(v1::GetRunResponse {
+        run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
+        step_count: found.map_or(0, |(_, count)| u32::try_from(count).unwrap_or(u32::MAX)),
+        suspended,
+        record: record.map(|record| record_to_wire(&record)),
+        finished_start: finished_start.map(|id| id.to_string()).unwrap_or_default(),
+    })
 }
 
 /// Returns a copy of a run that has only the steps of one page.

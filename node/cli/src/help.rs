@@ -11,6 +11,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Values and history", &["get", "watch", "history", "export"]),
     ("Setpoints and actions", &["set", "run", "stop", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "outage", "notify"]),
+    ("Runs", &["runs"]),
     ("Logbook", &["note", "logbook"]),
     ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),
     ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),

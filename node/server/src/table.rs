@@ -19,7 +19,7 @@ use labkeeper_api::presets::{self, capture, compare, restores};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
     access, alarms, arrays, audit, cluster, commands, control, device, drain, explore, interlocks, keys, logbook, measure, metrics,
-    notifications, operate, outage, recovery, runs, set_and_measure, site, site_edit, site_time, tree_routing, voters,
+    notifications, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_time, tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_proto::Call;
@@ -136,6 +136,17 @@ pub(crate) fn row(call: Call) -> Rpc {
         ListRestores  => unary(VIEW,    restores::list)  .get("/api/v1/restores", query),
         StartRestore  => unary(OPERATE, restores::start) .post("/api/v1/restores/start", large_body),
         CancelRestore => unary(OPERATE, restores::cancel).post("/api/v1/restores/cancel", body),
+
+        // Run records and queues
+        ListPrograms   => unary(VIEW,    run_records::list_programs).get("/api/v1/programs", query),
+        StartRun       => unary(OPERATE, run_records::start)        .post("/api/v1/runs/start", body),
+        GetRunRecord   => unary(VIEW,    run_records::get)          .get("/api/v1/runs/record", query),
+        ListRuns       => unary(VIEW,    run_records::list)         .get("/api/v1/runs/list", queries::runs),
+        StopRun        => unary(OPERATE, run_records::stop)         .post("/api/v1/runs/stop", body),
+        EditRun        => unary(OPERATE, run_records::edit)         .post("/api/v1/runs/edit", body),
+        SetQueuePaused => unary(OPERATE, run_records::set_paused)   .post("/api/v1/runs/pause", body),
+        ReportRun      => unary(OPERATE, run_records::report)       .post("/api/v1/runs/report", body),
+        DeleteRuns     => unary(OPERATE, run_records::delete)       .post("/api/v1/runs/delete", body),
 
         // Program runs, and the work that waits after an outage
         GetRun            => unary(VIEW,    runs::get)     .get("/api/v1/runs", queries::run),

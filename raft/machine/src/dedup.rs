@@ -18,6 +18,7 @@ use crate::access::AccessOp;
 use crate::commands::control_lock::ControlOp;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::request::{ClientRequest, Operation};
+use crate::run_records::RunOp;
 use labkeeper_model::{CommandId, ErrorCode, msg};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -123,6 +124,7 @@ fn accepts_request_id(operation: &Operation) -> bool {
     match operation {
         Operation::Control(_, operation) => *operation != ControlOp::Renew,
         Operation::ChangeDocument(_) => true,
+        Operation::Run(operation) => matches!(operation, RunOp::Edit(_) | RunOp::SetPaused { .. }),
         Operation::Alarm(..)
         | Operation::Interlock(..)
         | Operation::Logbook(_)

@@ -83,6 +83,8 @@ pub struct Dump {
     pub notifications: crate::notifications::Outbox,
     /// The run journals of programs.
     pub runs: crate::runs::Runs,
+    /// The records and queues of runs.
+    pub run_records: crate::run_records::RunRecords,
     /// Users, tokens and secrets.
     pub access: crate::access::AccessState,
     /// The executed operations, by request id.

@@ -16,6 +16,7 @@
 //!        documents     screens, presets and images    uploads        the parts of large commands
 //!        runs          the run journals of programs   restores       restores of presets
 //!        outage        work that waits after an outage
+//!        run_records   the records and queues of runs
 //! ```
 //!
 //! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
@@ -26,7 +27,8 @@
 //! recur at every restart, on every replica. Arithmetic saturates where it could overflow, and each such place explains why that is
 //! harmless.
 //!
-//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in `commands`, `audit`, `alarms` and `runs`.
+//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in `commands`, `audit`, `alarms`, `runs` and
+//! `run_records`.
 //! Applying a log command costs O(log n) in the number of stored tag commands. A change of the configuration, the nodes or their sessions
 //! may visit the whole state. A session renewal does not.
 //!
@@ -51,6 +53,7 @@ pub mod ownership;
 pub mod reply;
 mod request;
 pub mod restores;
+pub mod run_records;
 mod running_hash;
 pub mod runs;
 mod site;
@@ -147,6 +150,7 @@ pub struct Machine {
     uploads: uploads::Uploads,
     notifications: notifications::Outbox,
     runs: runs::Runs,
+    run_records: run_records::RunRecords,
     restores: restores::Restores,
     outages: outage::Outages,
     access: access::AccessState,
@@ -181,6 +185,7 @@ impl Machine {
             self.record_quorum_loss(since, &mut effects);
         }
         self.update_restores(&mut effects);
+        self.update_run_queues(&mut effects);
         self.update_outages(&mut effects);
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);

@@ -97,6 +97,8 @@ pub enum Operation {
     TestRoute { route: Name },
     /// Changes a program's run journal.
     AppendRun(crate::runs::RunAppend),
+    /// Starts, changes or deletes runs, or pauses a queue.
+    Run(crate::run_records::RunOp),
     /// Applies a site configuration atomically.
     ApplySite {
         site: SiteSpec,
@@ -246,6 +248,7 @@ impl Machine {
             Operation::ResolveOutage { work, resume } => self.resolve_outage(&work, resume, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor, effects),
+            Operation::Run(operation) => self.run_op(operation, &origin, effects),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, &origin, effects),
             Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
             Operation::SetAllowedVoters { nodes } => self.set_allowed_voters(nodes, actor, reason),

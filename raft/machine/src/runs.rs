@@ -201,12 +201,16 @@ impl Machine {
         if let Some(step) = append.step.as_ref().filter(|step| !is_full && step.number as usize > next) {
             return Err(Rejection::new(ErrorCode::BadRequest, msg!(step_out_of_order, step.number, next)));
         }
+        if same_run.is_none() {
+            self.check_new_journal(&append.device, &append.run)?;
+        }
         let RunAppend { device, run: id, attempt, writer, code, step, end } = append;
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
         let is_new = stored.is_none();
         let mut run = Run { attempt, writer, ..stored.unwrap_or_else(|| Run { id, code, started: now, ..Run::default() }) };
-        if run.end.is_none() {
+        let was_open = run.end.is_none();
+        if was_open {
             if let Some(step) = &step
                 && !run.is_full
                 && self.feature_level >= FeatureLevel::Four
@@ -220,9 +224,14 @@ impl Machine {
             }
             run.end = end.map(|end| RunEnd { time: now, ..end });
         }
+        let new_end = run.end.clone().filter(|_| was_open);
         self.runs.insert(device.clone(), run);
         if is_new {
             self.suspend_late_start(&device, effects);
+            self.record_new_journal(&device, actor, effects);
+        }
+        if let Some(end) = new_end {
+            self.record_journal_end(&device, &end, effects);
         }
         Ok(Reply::Done)
     }

@@ -16,13 +16,14 @@ impl Machine {
     #[must_use]
     pub fn next_timer(&self) -> Option<Timestamp> {
         let parts = [self.alarms.next_timer(), self.control_locks.next_timer(), self.interlocks.next_timer(), self.access.next_timer()];
-        parts.into_iter().flatten().min()
+        parts.into_iter().chain([self.run_records.next_timer()]).flatten().min()
     }
 
     pub(crate) fn fire_timers(&mut self, effects: &mut Vec<Effect>) -> Reply {
         self.fire_control_lock_timers(effects);
         self.fire_interlocks_timers(effects);
         self.fire_access_timers(effects);
+        self.fire_run_timers();
         // Alarm timers fire last, because the other timers can raise alarms.
         self.fire_alarms_timers(effects);
         Reply::Done

@@ -112,6 +112,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
             Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns: to.0, corrections: *corrections, actor, reason })
         }
         Operation::AppendRun(append) => Kind::AppendRun(super::runs::append_to_wire(append, actor)),
+        Operation::Run(op) => Kind::RunOp(super::run_records::op_to_wire(op, actor, reason)),
         Operation::StartRestore(request) => Kind::StartRestore(super::restores::start_to_wire(request, actor, reason)),
         Operation::CancelRestore { id } => Kind::CancelRestore(super::restores::cancel_to_wire(id, actor, reason)),
         Operation::ResolveOutage { work, resume } => {

@@ -179,6 +179,10 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
             let (append, actor) = super::runs::append_from_wire(request)?;
             Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
         }
+        Kind::RunOp(record) => {
+            let (op, origin) = super::run_records::op_from_wire(required("run_op.kind", record.kind)?)?;
+            Operation::Run(op).into_command(origin)
+        }
         Kind::UpdateNode(update) => {
             LogCommand::UpdateNode { id: NodeId(update.node_id), node: node_from_wire(required("node", update.node)?)? }
         }

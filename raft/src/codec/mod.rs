@@ -29,6 +29,7 @@ pub(crate) mod pieces;
 pub mod reply;
 mod restores;
 pub mod rpc;
+pub mod run_records;
 pub mod runs;
 pub mod site;
 mod site_versions;

@@ -52,6 +52,7 @@ const AUDIT_FIELD: u32 = 11;
 const RUNS_FIELD: u32 = 70;
 const DOCUMENTS_FIELD: u32 = 74;
 const LOGBOOK_FIELD: u32 = 130;
+const RUN_RECORDS_FIELD: u32 = 185;
 
 /// Returns the snapshot format of a feature level. Each level has its own format, so that every version with that level reads the snapshot,
 /// and every older version rejects it.
@@ -100,6 +101,8 @@ pub(crate) fn write(dump: &Dump, sink: &mut Sink<'_>) {
     if dump.logbook.last_number() > 0 {
         write_nested(sink, LOGBOOK_FIELD, |sink| super::logbook::write_state(&dump.logbook, sink));
     }
+    sink(take_fields_below(&mut tail, RUN_RECORDS_FIELD));
+    write_repeated(sink, RUN_RECORDS_FIELD, super::run_records::records_to_stored(&dump.run_records));
     sink(tail);
 }
 
@@ -148,6 +151,8 @@ fn encode_tail(dump: &Dump) -> Vec<u8> {
         term: dump.term,
         time_corrections: dump.time_corrections,
         uploads: super::uploads::state_to_wire(&dump.uploads),
+        last_run_id: dump.run_records.last_id(),
+        run_queues: super::run_records::queues_to_stored(&dump.run_records),
         running_hash: if dump.running_hash == GENESIS { vec![] } else { dump.running_hash.to_vec() },
         departures: device_moves_to_wire(&dump.device_moves),
         deeds: dump.dedup_table.iter().map(|(id, request)| idempotent_to_wire(id, request)).collect(),
@@ -211,6 +216,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         time_corrections: snapshot.time_corrections,
         uploads: super::uploads::state_from_wire(snapshot.uploads)?,
         runs: convert_all(snapshot.runs, super::runs::run_from_wire)?,
+        run_records: super::run_records::state_from_stored(snapshot.last_run_id, snapshot.run_records, snapshot.run_queues)?,
         running_hash: hash("running_hash", &snapshot.running_hash)?.unwrap_or(GENESIS),
         device_moves: device_moves_from_wire(snapshot.departures),
     })

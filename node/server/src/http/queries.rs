@@ -162,6 +162,18 @@ pub(crate) fn run(parameters: Parameters<RunQuery>) -> Result<v1::GetRunRequest,
     Ok(v1::GetRunRequest { device, from, limit, linearizable })
 }
 
+/// Reads the fields of a search for runs. `conditions` may be repeated, because a condition can contain a comma.
+pub(crate) fn runs(parameters: Parameters<Vec<(String, String)>>) -> Result<v1::ListRunsRequest, ApiError> {
+    let (conditions, fields): (Vec<_>, Vec<_>) = query(parameters)?.into_iter().partition(|(name, _)| name == "conditions");
+    let to_json = |(name, text): (String, String)| {
+        let flag = text.parse::<bool>().ok().filter(|_| name == "linearizable");
+        (name, flag.map_or(serde_json::Value::String(text), serde_json::Value::Bool))
+    };
+    let request: v1::ListRunsRequest = serde_json::from_value(fields.into_iter().map(to_json).collect())
+        .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("query: {error}")))?;
+    Ok(v1::ListRunsRequest { conditions: conditions.into_iter().map(|(_, condition)| condition).collect(), ..request })
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ClusterQuery {

@@ -237,6 +237,18 @@ error_codes! {
     StaleRunWriter = 3070, "stale_run_writer",
         "Another process has taken over the program's run journal.",
         "Nothing to do: the newer process continues the run.";
+    ProgramBusy = 3071, "program_busy",
+        "The program is executing another run. The new run was not started.",
+        "Queue the run with `queue=True` or `--queue`, or wait until the other run has ended.";
+    UnknownRun = 3072, "unknown_run",
+        "The site has no run with that id. It may have been deleted.",
+        "List the runs with `labkeeper runs`.";
+    RunStateConflict = 3073, "run_state_conflict",
+        "The run's state does not allow this change. For example, its parameters are fixed once it has started.",
+        "Look at the run with `labkeeper runs show`.";
+    RunNotDone = 3074, "run_not_done",
+        "The awaited run has failed, or was stopped or cancelled.",
+        "Look at the run with `labkeeper runs show`, and check its devices.";
     DocumentConflict = 3090, "document_conflict",
         "The screen or preset was changed after it was loaded or pulled.",
         "Load the current revision, repeat your change on it, and save again.";

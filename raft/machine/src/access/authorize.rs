@@ -78,6 +78,7 @@ impl Machine {
             }
             Operation::Select(request) => operate(&request.tag),
             Operation::AppendRun(append) => caller.require(Permission::Operate, &device_target(append.device.as_str())),
+            Operation::Run(operation) => self.authorize_run_op(caller, operation),
             Operation::Ramp { tag, op: RampOp::Resume | RampOp::Halt }
             | Operation::Deselect { tag, .. }
             | Operation::ReleaseHold { tag, .. } => operate(tag),

@@ -39,7 +39,7 @@ pub use quorum_loss::COMMIT_GAP_MAX;
 pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
 pub use store::Alarms;
-pub(crate) use system::{MESSAGE_LOST, RAMP_FAILED, RESTORE_FAILED};
+pub(crate) use system::{MESSAGE_LOST, RAMP_FAILED, RESTORE_FAILED, RUN_QUEUE};
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 
 use crate::Machine;

@@ -24,7 +24,7 @@
 //! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
 //! | `system/voter-replaced/NODE` | the leader's report is not acknowledged (see `voter_replaced`); from feature level 4 on |
 //!
-//! The alarms about interlocks, notifications, access, ramps, actors, restores, outages and the logbook are raised by their own modules.
+//! The alarms about interlocks, notifications, access, ramps, actors, restores, runs, outages and the logbook are raised by their own modules.
 //! So are those that a segment's owner reports (`owner` and `lease_loss`).
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
@@ -57,6 +57,8 @@ const OUTCOME_UNKNOWN: &str = "outcome-unknown";
 pub(crate) const RESTORE_FAILED: &str = "restore-failed";
 /// A ramp has failed after its start. From feature level 4 on.
 pub(crate) const RAMP_FAILED: &str = "ramp-failed";
+/// A run could not start, or queued runs wait for a user. From feature level 4 on.
+pub(crate) const RUN_QUEUE: &str = "run-queue";
 /// A message to or from an actor was not executed. From feature level 4 on.
 pub(crate) const MESSAGE_LOST: &str = "message-lost";
 pub(super) const NO_QUORUM: &str = "no-quorum";
@@ -101,7 +103,10 @@ pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
     Rules {
         on_delay,
-        clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | RAMP_FAILED | MESSAGE_LOST | LEASE_LOSS | VOTER_REPLACED),
+        clears_on_ack: matches!(
+            kind(id),
+            OUTCOME_UNKNOWN | RESTORE_FAILED | RUN_QUEUE | RAMP_FAILED | MESSAGE_LOST | LEASE_LOSS | VOTER_REPLACED
+        ),
         ..Rules::plain(priority)
     }
 }

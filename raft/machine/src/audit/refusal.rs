@@ -63,6 +63,7 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::ResolveOutage { work, resume } => ("outage", work.audit_target(), if *resume { "resume" } else { "end" }),
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
         Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
+        Operation::Run(operation) => operation.audit_fields(),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),
         Operation::SetDraining { node, draining } => ("drain", format!("node {node}"), if *draining { "drain" } else { "undrain" }),
         Operation::SetAllowedVoters { .. } => ("node", "site".to_owned(), "choose the voters"),

@@ -106,6 +106,7 @@ impl Machine {
             self.logbook.skip_numbers(NUMBERS_TO_SKIP);
             self.notifications.drop_pending();
             self.fail_restored_runs();
+            self.end_restored_run_records(NUMBERS_TO_SKIP, effects);
             self.access.credentials.retain(|_, credential| !credential.is_session());
             (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
         }

@@ -180,6 +180,7 @@ impl Machine {
         self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).correct_times(step));
         self.notifications.correct_times(step);
         self.runs.values_mut().for_each(|run| run.correct_times(step));
+        self.run_records.correct_times(step);
         if step.level >= FeatureLevel::Four {
             // An outage counts only from the start of a run, and a reading only from the date of a setpoint.
             step.adjust_dates(self.runs.values_mut().map(|run| &mut run.started));

@@ -77,6 +77,7 @@ impl Machine {
         }
         let accepted = self.admit_write((tag, spec), &request.value, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
+        self.check_repeated_start(tag, &accepted).map_err(|(code, message)| rejected(code, message))?;
         let revision = self.setpoints.get(tag).map_or(Revision(0), |setpoint| setpoint.revision);
         if let Some(expected) = request.expected_revision.filter(|expected| *expected != revision) {
             return Err(rejected(ErrorCode::RevisionConflict, msg!(revision_conflict, tag, revision, expected)));
@@ -99,6 +100,7 @@ impl Machine {
         accepted: Value,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
+        self.note_repeated_start(&request, &accepted);
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
             let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);

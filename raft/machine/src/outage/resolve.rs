@@ -136,7 +136,7 @@ impl Machine {
     }
 
     /// Sets a program's tag `running` to false. The program stays suspended until its process has that value.
-    fn stop_program(&mut self, device: &Name, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+    pub(crate) fn stop_program(&mut self, device: &Name, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
         let unknown = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, device));
         let tag = self.running_tag(device).ok_or_else(unknown)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(unknown)?;

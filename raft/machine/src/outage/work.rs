@@ -132,7 +132,7 @@ impl Machine {
         self.tags_to_start(work).into_iter().chain(self.tags_to_check(work)).collect()
     }
 
-    pub(super) fn running_tag(&self, program: &Name) -> Option<TagPath> {
+    pub(crate) fn running_tag(&self, program: &Name) -> Option<TagPath> {
         Some(TagPath::new(&self.site.devices.get(program)?.segment, program, &Name::new("running").ok()?))
     }
 

@@ -3,7 +3,7 @@
 //! No node has a task for this. A failover can therefore neither stop a restore nor submit a row twice.
 
 use super::{Restore, RestoreState, RowResult};
-use crate::access::{Authentication, Credential, Identity};
+use crate::access::{AuthenticatedCaller, Authentication, Credential, Identity};
 use crate::alarms::RESTORE_FAILED;
 use crate::audit::{AuditIdentity, SYSTEM_ACTOR};
 use crate::outage::Work;
@@ -122,7 +122,7 @@ impl Machine {
             deadline: self.time.saturating_add(ROW_DEADLINE),
             ramp_per_s: None,
         };
-        let identity = self.authorize_row(restore, &request)?;
+        let identity = self.authorize_later_setpoint(restore.caller.as_ref(), &request)?;
         let kind = if restore.request.undoes.is_some() { "undo of preset" } else { "preset" };
         let separator = if restore.reason.is_empty() { "" } else { ": " };
         let reason = truncate(format!("{kind} {}{separator}{}", restore.request.preset, restore.reason), REASON_LEN_MAX);
@@ -132,8 +132,13 @@ impl Machine {
         reply.map(|_| self.command_result(&id))
     }
 
-    fn authorize_row(&self, restore: &Restore, request: &SetpointRequest) -> Result<Option<AuditIdentity>, Rejection> {
-        let Some(caller) = &restore.caller else {
+    /// Authorizes a setpoint that the state machine submits for an earlier request of this caller.
+    pub(crate) fn authorize_later_setpoint(
+        &self,
+        caller: Option<&AuthenticatedCaller>,
+        request: &SetpointRequest,
+    ) -> Result<Option<AuditIdentity>, Rejection> {
+        let Some(caller) = caller else {
             let rejection = || Rejection::new(ErrorCode::ProofNeeded, msg!(authentication_turned_on));
             return if self.requires_auth() { Err(rejection()) } else { Ok(None) };
         };

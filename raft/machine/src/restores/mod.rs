@@ -245,7 +245,7 @@ impl Machine {
 }
 
 /// Returns the caller of the request that is being applied. A caller without a credential has used the admin socket.
-fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
+pub(crate) fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
     let local = || Authentication::Local(identity.actor.strip_prefix("local:").unwrap_or(&identity.actor).to_owned());
     AuthenticatedCaller { authentication: identity.credential.map_or_else(local, Authentication::Credential), from: identity.from.clone() }
 }

@@ -126,7 +126,7 @@ pub struct AuditEntry {
     pub actor: String,
     /// The kind of event: `setpoint`, `site`, `node`, `session`, `ownership`, `drain`, `takeover`, `reconcile`, `hold`, `quarantine`,
     /// `level`, `control`, `interlock`, `alarm`, `action`, `ramp`, `select`, `access`, `person`, `token`, `secret`, `login`, `permit`,
-    /// `refusal`, `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `restore` or `recover`.
+    /// `refusal`, `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `run`, `restore` or `recover`.
     pub action: String,
     /// The object that the action applied to.
     pub target: String,

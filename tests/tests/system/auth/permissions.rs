@@ -87,6 +87,9 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "SetAndMeasure" => json!({ "setpoints": [{ "id": id, "tag": TAG, "value": { "unsigned": 7 } }], "waitMsMax": 1 }),
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
         "AppendRun" => json!({ "device": "pump" }),
+        "StartRun" | "SetQueuePaused" => json!({ "program": "pump" }),
+        "StopRun" | "EditRun" | "ReportRun" => json!({ "id": 1 }),
+        "DeleteRuns" => json!({ "ids": [1] }),
         "ResumeWork" | "EndWork" => json!({ "name": "program/pump" }),
         "AddNote" | "EditNote" => json!({ "content": { "text": "refilled", "about": [TAG] } }),
         "StartRestore" => json!({ "id": id, "name": "night", "rows": [{ "tag": TAG, "value": { "unsigned": 7 } }] }),
@@ -109,6 +112,7 @@ async fn grant_applies_only_in_its_scope_and_audit_is_filtered_by_scope() -> any
         (admin.with_token(&token.secret), admin.with_token(&cluster.create_token("there", &["engineer@segment/furnace"]).await?.secret));
     let command = setpoint_body(TAG, 5);
     expect_ok(post(&in_scope, "commands", command.clone()).await?)?;
+    expect_ok(post(&in_scope, "runs/start", json!({ "segment": "cryo" })).await?)?;
     for (call, row) in permission_table()?.calls.iter().filter(|(_, row)| row.on == "target") {
         // Screens and presets belong to no area, so an operator of any area may change them, and may stop a restore like a ramp.
         if ["SaveScreen", "SaveDocument", "DeleteDocument", "SavePreset", "CancelRestore"].contains(&call.as_str()) {

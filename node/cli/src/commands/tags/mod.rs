@@ -14,6 +14,7 @@ pub(crate) mod outage;
 pub(crate) mod outcome;
 pub(crate) mod ramp;
 pub(crate) mod run;
+pub(crate) mod runs;
 pub(crate) mod select;
 pub(crate) mod set;
 pub(crate) mod stop;

@@ -31,7 +31,7 @@ pub(super) async fn reading(client: &Client, tag: &str) -> Option<v1::TagReading
     timeout(client.timeout() / 4, fetch_wire(client, &[tag.to_owned()], false)).await.ok()?.ok()?.pop()
 }
 
-fn switch_state(text: &str) -> Option<bool> {
+pub(super) fn switch_state(text: &str) -> Option<bool> {
     match text {
         "1" | "on" | "On" | "ON" | "True" | "TRUE" => Some(true),
         "0" | "off" | "Off" | "OFF" | "False" | "FALSE" => Some(false),

@@ -417,6 +417,55 @@ messages! {
     restores_need_level_3() "restoring a preset needs feature level 3";
     restore_ended(id, state, started, total, cause) "restore {id} {state}, {started} of {total} row(s) started{cause}";
 
+    // run records
+    run_records_need_level_4() "run records and queues need feature level 4; run `labkeeper cluster level raise`, or start the program through its tag running";
+    run_id_tag_missing(program) "{program} has no tag run_id, so its runtime cannot take parameters; deploy it again with this version";
+    unknown_run(id) "the site has no run {id}";
+    run_key_reused(id) "the key belongs to run {id}, which was requested with another program, label or parameters";
+    run_segment_unknown(segment) "the site has no segment {segment}";
+    program_busy(program) "{program} is busy with another run; queue the new run, or wait";
+    program_busy_with_other_parameters(program) "{program} is busy with a run that has other parameters; wait, or queue a run with `labkeeper runs start --queue`";
+    selected_start_cannot_wait(program) "a start of {program} needs a selection, so it cannot wait in the queue; start it when the program is idle";
+    too_many_queued_runs(max) "{max} runs are queued in this site, which is the limit";
+    too_many_client_runs(max) "{max} runs of clients are open, which is the limit";
+    too_many_runs_to_delete(max) "one request deletes at most {max} runs";
+    too_many_parameters(max, kibibytes) "a run has at most {max} parameters, with {kibibytes} KiB in total";
+    parameter_not_finite(name) "the parameter {name} is not a finite number";
+    unknown_parameter(program, name, known) "{program} has no parameter {name}; it has {known}";
+    no_parameters() "none";
+    parameter_needs_selection(tag) "{tag} needs a selection, so it cannot be a parameter of a start; set the tag before the start";
+    parameter_unit_changed(name) "the unit of the parameter {name} has changed; give its value again";
+    run_in_wrong_state(id, state, remedy) "run {id} is {state}: {remedy}";
+    only_label_can_change() "only its label can be changed";
+    run_has_not_begun() "it has not begun";
+    stop_run_first() "stop it before you delete it";
+    invalid_run_end() "only a client's run is ended by a report, as done, stopped or failed";
+    run_by_client() "a client";
+    run_requested(label, executor, parameters) "requested {label} on {executor}{parameters}";
+    run_edited() "edited";
+    run_moved(position) "moved to position {position}";
+    run_taken_over(user) "taken over from {user}, whose credential is no longer valid for it";
+    run_deleted(label) "deleted {label} with its data";
+    run_dropped() "deleted with its data, because the site has reached its limit of runs";
+    run_client_lost() "its client has not reported for five minutes";
+    run_queued_without_authentication() "it was queued before authentication was turned on";
+    run_start_failed(cause) "the program has not received the start: {cause}";
+    run_stopped_before_start() "it was stopped before it began";
+    run_could_not_start(id, cause) "run {id} could not start: {cause}";
+    run_start_outdated(program) "this start of {program} has ended or was replaced";
+    run_replaced() "the program has begun another run without ending this one; check its devices";
+    run_program_removed() "its program was removed from the site or renamed";
+    run_ended_by_restore() "the site was restored from an earlier state, so the outcome is not known; check its devices";
+    earlier_run_ended(state) "the previous run has ended as {state}";
+    queue_paused_after_run(id, state) "run {id} has ended as {state}";
+    queue_paused_by(actor) "paused by {actor}";
+    queue_paused(cause) "the queue is paused: {cause}";
+    queue_resumed() "the queue is resumed";
+    queue_restored() "the site was restored from an earlier state, and may have executed these runs since";
+    queue_needs_decision(program, cause) "The queue of {program} is paused until `labkeeper runs resume`: {cause}";
+    program_removed_with_runs(program, count) "{program} was removed from the site with {count} unfinished run(s); check its devices";
+    runs_almost_full(percent) "the run records have reached {percent} % of their limit, at which the oldest runs are deleted with their data; save old runs, and delete them with `labkeeper runs delete`";
+
     // runs
     runs_need_level_3() "a run journal needs feature level 3";
     not_a_program(device) "{device} is not a program of this site";

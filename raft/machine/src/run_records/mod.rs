@@ -1,0 +1,335 @@
+//! The records of runs, and the queue of each program (ADR 0083). All of this applies from feature level 4 on.
+//!
+//! ```text
+//!   queued ── the program is idle ──► starting ── it opens its journal ──► running ── the journal ends ──► done, stopped or failed
+//!      │                                 ├── its `running` command fails ──► failed
+//!      └──────────── a stop ─────────────┴──► cancelled
+//! ```
+//!
+//! A start through the tag `running`, and a run that a client executes itself, begin at `running`. This file has the records and their
+//! table. `operation` executes the requests of users, and `queue` follows the programs. Rows are not part of the state.
+
+mod operation;
+mod parameters;
+mod queue;
+
+pub use operation::{DELETED_RUNS_MAX, RunEdit, RunOp, RunReport, RunStart};
+pub use parameters::{Parameter, Parameters};
+
+use crate::Machine;
+use crate::access::AuthenticatedCaller;
+use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::cluster::time_correction::TimeStep;
+use crate::reply::Effect;
+use crate::text::DETAIL_LEN_MAX;
+use labkeeper_model::access::AccessTarget;
+use labkeeper_model::site::Priority;
+use labkeeper_model::{AlarmId, CommandId, Message, Name, Scope, Timestamp, joined, msg};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Maximum number of records. It is enough for ten years of 25 runs a day.
+pub const RUN_RECORDS_MAX: usize = 100_000;
+/// Maximum size of all records. A record with five parameters takes 650 bytes, so usual records reach both limits together.
+pub const RUN_RECORDS_BYTES_MAX: usize = 64 << 20;
+/// The memory that a record takes in addition to its texts and parameters.
+const RECORD_OVERHEAD_BYTES: usize = 250;
+/// The share of either limit at which an alarm asks users to delete runs. It leaves a year at the rate above.
+const ALMOST_FULL_PERCENT: usize = 90;
+const ALMOST_FULL_ALARM: &str = "system/runs-full/site";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunState {
+    #[default]
+    Queued,
+    Starting,
+    Running,
+    Done,
+    Failed,
+    Stopped,
+    /// The run has ended before it began.
+    Cancelled,
+}
+
+impl RunState {
+    pub const ALL: [Self; 7] = [Self::Queued, Self::Starting, Self::Running, Self::Done, Self::Failed, Self::Stopped, Self::Cancelled];
+
+    /// Returns the stable name that clients see and snapshots store.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Queued => "queued",
+            Self::Starting => "starting",
+            Self::Running => "running",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Stopped => "stopped",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.as_str() == text)
+    }
+
+    #[must_use]
+    pub const fn has_ended(self) -> bool {
+        !matches!(self, Self::Queued | Self::Starting | Self::Running)
+    }
+}
+
+/// The record of one run. `RunRecord` in `run_record.proto` describes the fields.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RunRecord {
+    pub id: u64,
+    /// For a program, it is also the id of the command that sets `running`, and the id of the journal.
+    pub request_id: CommandId,
+    /// A hash of the original request, which identifies a retry after an edit. `None` for a start through the tag `running`.
+    pub request_hash: Option<u64>,
+    pub program: Option<Name>,
+    pub segment: Option<Name>,
+    pub label: String,
+    pub parameters: Parameters,
+    pub user: String,
+    /// The credential under which a queued run will be authorized; `None` for an unauthenticated client.
+    pub caller: Option<AuthenticatedCaller>,
+    pub reason: String,
+    pub code: String,
+    pub state: RunState,
+    pub message: Message,
+    pub warning: String,
+    pub requested: Timestamp,
+    pub started: Option<Timestamp>,
+    pub ended: Option<Timestamp>,
+    pub rows: u64,
+}
+
+impl RunRecord {
+    /// Creates a queued record without any description.
+    #[must_use]
+    pub fn new(id: u64, request_id: CommandId, requested: Timestamp) -> Self {
+        Self {
+            id,
+            request_id,
+            request_hash: None,
+            program: None,
+            segment: None,
+            label: String::new(),
+            parameters: Parameters::new(),
+            user: String::new(),
+            caller: None,
+            reason: String::new(),
+            code: String::new(),
+            state: RunState::Queued,
+            message: Message::default(),
+            warning: String::new(),
+            requested,
+            started: None,
+            ended: None,
+            rows: 0,
+        }
+    }
+
+    /// Returns the part of the site on which the named caller needs a permission in order to change the run.
+    #[must_use]
+    pub fn access_target(&self, caller: &str) -> AccessTarget {
+        match (&self.program, &self.segment) {
+            (Some(program), _) => AccessTarget::Scope(Scope::Device(program.clone())),
+            (None, Some(segment)) => AccessTarget::Scope(Scope::Segment(segment.clone())),
+            (None, None) if self.user == caller => AccessTarget::Anywhere,
+            (None, None) => AccessTarget::Site,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let texts = [self.label.as_str(), &self.user, &self.reason, &self.code, self.message.as_stored(), &self.warning];
+        RECORD_OVERHEAD_BYTES + texts.iter().map(|text| text.len()).sum::<usize>() + parameters::bytes(&self.parameters)
+    }
+}
+
+/// The unfinished runs of one program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunQueue {
+    /// The run that is starting or running.
+    pub current: Option<u64>,
+    /// The queued runs, the next one first.
+    pub waiting: Vec<u64>,
+    /// Why no queued run starts; `None` unless the queue is paused.
+    pub pause: Option<Message>,
+    /// The latest `running = true` command that belongs to the current or last run. Only another command asks for a new run.
+    pub last_start: Option<CommandId>,
+}
+
+/// All records, with the queues and the deadlines of the unfinished runs.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RunRecords {
+    records: BTreeMap<u64, Arc<RunRecord>>,
+    /// The ids of the records that have a `request_hash`.
+    by_request: BTreeMap<CommandId, u64>,
+    /// The sum of [`RunRecord::bytes`].
+    bytes: usize,
+    last_id: u64,
+    /// By the name of the program's device.
+    pub queues: BTreeMap<Name, RunQueue>,
+    /// When each unfinished run of a client fails, unless the client reports again.
+    pub deadlines: BTreeMap<u64, Timestamp>,
+}
+
+impl RunRecords {
+    /// Creates a table without queues and deadlines.
+    pub fn new(last_id: u64, records: impl IntoIterator<Item = RunRecord>) -> Self {
+        let mut table = Self { last_id, ..Self::default() };
+        records.into_iter().for_each(|record| table.insert(record));
+        table
+    }
+
+    /// Returns the records, oldest first.
+    #[must_use]
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<RunRecord>> {
+        self.records.values()
+    }
+
+    /// Returns the records with a lower id, newest first.
+    pub fn before(&self, id: u64) -> impl Iterator<Item = &Arc<RunRecord>> {
+        self.records.range(..id).rev().map(|(_, record)| record)
+    }
+
+    /// Returns the record that a request has created.
+    #[must_use]
+    pub fn by_request(&self, id: &CommandId) -> Option<&Arc<RunRecord>> {
+        self.records.get(self.by_request.get(id)?)
+    }
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Returns the highest id that has been used or skipped.
+    #[must_use]
+    pub const fn last_id(&self) -> u64 {
+        self.last_id
+    }
+
+    /// The id saturates after 2^64 runs, which takes half a million years at one per microsecond.
+    const fn next_id(&self) -> u64 {
+        self.last_id.saturating_add(1)
+    }
+
+    fn insert(&mut self, record: RunRecord) {
+        self.remove(record.id);
+        self.last_id = self.last_id.max(record.id);
+        self.bytes = self.bytes.saturating_add(record.bytes());
+        if record.request_hash.is_some() {
+            self.by_request.insert(record.request_id, record.id);
+        }
+        self.records.insert(record.id, Arc::new(record));
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Arc<RunRecord>> {
+        let record = self.records.remove(&id)?;
+        self.bytes = self.bytes.saturating_sub(record.bytes());
+        if record.request_hash.is_some() {
+            self.by_request.remove(&record.request_id);
+        }
+        Some(record)
+    }
+
+    fn update(&mut self, id: u64, change: impl FnOnce(&mut RunRecord)) {
+        if let Some(mut record) = self.remove(id).map(Arc::unwrap_or_clone) {
+            change(&mut record);
+            self.insert(record);
+        }
+    }
+
+    fn queue_mut(&mut self, program: &Name) -> &mut RunQueue {
+        self.queues.entry(program.clone()).or_default()
+    }
+
+    /// Returns whether the records take more than this percentage of one of their limits.
+    fn is_above(&self, percent: usize) -> bool {
+        self.records.len() > RUN_RECORDS_MAX.saturating_mul(percent) / 100
+            || self.bytes > (RUN_RECORDS_BYTES_MAX / 100).saturating_mul(percent)
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Timestamp> {
+        self.deadlines.values().copied().min()
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        self.deadlines.values_mut().for_each(|deadline| step.adjust_timer(deadline));
+    }
+}
+
+fn audit_target(id: u64) -> String {
+    format!("run {id}")
+}
+
+impl Machine {
+    #[must_use]
+    pub const fn run_records(&self) -> &RunRecords {
+        &self.run_records
+    }
+
+    #[must_use]
+    pub fn run_record(&self, id: u64) -> Option<&Arc<RunRecord>> {
+        self.run_records.records.get(&id)
+    }
+
+    /// Stores a new record, and drops the oldest finished ones that are beyond the limits.
+    fn add_run_record(&mut self, record: RunRecord, effects: &mut Vec<Effect>) {
+        self.run_records.insert(record);
+        while self.run_records.is_above(100) {
+            let Some(oldest) = self.run_records.iter().find(|record| record.state.has_ended()).map(|record| record.id) else { break };
+            self.run_records.remove(oldest);
+            self.audit_run(oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
+        }
+        self.update_runs_full_alarm(effects);
+    }
+
+    fn update_runs_full_alarm(&mut self, effects: &mut Vec<Effect>) {
+        if let Some(alarm) = AlarmId::parse(ALMOST_FULL_ALARM) {
+            let is_almost_full = self.run_records.is_above(ALMOST_FULL_PERCENT);
+            self.set_internal_alarm(&alarm, is_almost_full, Priority::Medium, msg!(runs_almost_full, ALMOST_FULL_PERCENT), effects);
+        }
+    }
+
+    /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has already ended.
+    fn end_run(&mut self, id: u64, state: RunState, message: Message, by: (&str, &str)) {
+        let Some(record) = self.run_record(id).filter(|record| !record.state.has_ended()) else { return };
+        if let Some(program) = record.program.clone() {
+            let queue = self.run_records.queue_mut(&program);
+            queue.waiting.retain(|waiting| *waiting != id);
+            queue.current = queue.current.filter(|current| *current != id);
+        }
+        self.run_records.deadlines.remove(&id);
+        let (message, now) = (self.stored(message, DETAIL_LEN_MAX), self.time);
+        let separator = if message.as_stored().is_empty() { "" } else { ": " };
+        self.audit_run(id, joined!(state.as_str(), separator, message), by);
+        self.run_records.update(id, |record| {
+            record.state = state;
+            record.message = message;
+            record.ended = Some(now);
+            record.caller = None;
+        });
+    }
+
+    fn audit_run(&mut self, id: u64, detail: Message, (actor, reason): (&str, &str)) {
+        self.write_audit(AuditEvent { actor, action: "run", target: &audit_target(id), detail, reason });
+    }
+
+    /// Fails the runs whose clients have stopped reporting.
+    pub(crate) fn fire_run_timers(&mut self) {
+        let due: Vec<u64> = self.run_records.deadlines.iter().filter(|(_, deadline)| **deadline <= self.time).map(|(id, _)| *id).collect();
+        for id in due {
+            self.run_records.deadlines.remove(&id);
+            self.end_run(id, RunState::Failed, msg!(run_client_lost), (SYSTEM_ACTOR, ""));
+        }
+    }
+}
