@@ -373,6 +373,28 @@ fn every_command_round_trips() {
 }
 
 #[test]
+fn commands_of_actors_round_trip_and_need_level_4() {
+    use labkeeper_machine::{ActionSender, Assignment};
+    let (id, tag) = (CommandId([4; 16]), TagPath::parse("hall/counter/take").expect("a path"));
+    let send = |sender| {
+        let request = ActionRequest { id, tag: tag.clone(), value: None, deadline: Timestamp(6), arguments: String::new(), sender };
+        Operation::Action(request).into_command(RequestOrigin::new("ann", ""))
+    };
+    let assignments = vec![Assignment { tag: name("number"), value: Value::I64(7), revision: Revision(3) }];
+    let (state, time, output) = (CommandState::Written, Timestamp(6), String::new());
+    let report = CommandReport { id, epoch: Epoch(5), state, time, error: None, probe_before: None, output, assignments };
+    for command in [
+        send(ActionSender::Cast),
+        send(ActionSender::Blocked { device: name("relay"), wait: Duration::from_secs(3) }),
+        LogCommand::ReportCommands { node: NodeId(3), reports: vec![report] },
+    ] {
+        let level = crate::codec::levels::required_level(&encode(&command)).map(|requirement| requirement.level);
+        assert_eq!(level, Ok(FeatureLevel::Four));
+        assert_eq!(decode(&encode(&command)), Ok(command));
+    }
+}
+
+#[test]
 fn batch_round_trips_with_unchanged_commands() {
     let commands: Vec<Bytes> = every_command().iter().map(encode).collect();
     let batch = encode_batch(Timestamp(i64::MIN), commands.clone());

@@ -4,7 +4,7 @@
 
 use super::runner::Runner;
 use labkeeper_drivers::driver::ActorState;
-use labkeeper_machine::{Assignment, Machine, Setpoint};
+use labkeeper_machine::{Assignment, Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::{CommandState, Name, Revision, TagPath, Value};
 use std::collections::BTreeMap;
 
@@ -54,5 +54,6 @@ fn is_in_effect(machine: &Machine, tag: &TagPath, setpoint: &Setpoint) -> bool {
         }),
         _ => false,
     };
-    is_due && machine.hold(tag).is_none() && machine.drift(tag).is_none()
+    let was_made_safe = machine.drift(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+    is_due && !was_made_safe && machine.hold(tag).is_none()
 }

@@ -186,6 +186,7 @@ impl Machine {
             step.adjust_dates(self.runs.values_mut().map(|run| &mut run.started));
             let later = self.setpoints.values_mut().filter(|setpoint| setpoint.time > Some(step.to));
             step.adjust_dates(later.filter_map(|setpoint| Arc::make_mut(setpoint).time.as_mut()));
+            self.adjust_actor_timers(step, effects);
         }
         step.adjust_timers(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
         step.adjust_timers(self.uploads.values_mut().map(|upload| &mut upload.updated));

@@ -1,16 +1,18 @@
 //! The rules for actors, which are Python drivers without an instrument (ADR 0085). All of them need feature level 4.
 //!
 //! - An actor's state is the setpoints of its tags. The report that ends an action also stores what the action has assigned.
+//! - Its timers are such setpoints, and move with a correction of the time.
 //! - A call that would close a cycle of waiting actors is rejected.
 //! - A lost message raises `system/message-lost/DEVICE`.
 
 use crate::alarms::MESSAGE_LOST;
+use crate::cluster::time_correction::TimeStep;
 use crate::commands::admission::invalid_value_error;
 use crate::reply::Effect;
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Value, msg};
+use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Timestamp, Value, msg};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,6 +92,32 @@ impl Machine {
         Ok((tag, value))
     }
 
+    /// Keeps the remaining time of each running timer across a correction of the time. The timer `NAME` is an action, and the setpoint of
+    /// `NAME_due` is its due time in seconds.
+    pub(crate) fn adjust_actor_timers(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
+        let mut shift = Timestamp(0);
+        step.adjust_timer(&mut shift);
+        for (tag, setpoint) in &mut self.setpoints {
+            let Some((action, (device, _))) = tag.tag().strip_suffix("_due").and_then(|name| Some((name, self.site.tag(tag)?))) else {
+                continue;
+            };
+            let is_timer = device.is_actor() && device.tags.get(action).is_some_and(|spec| spec.action.is_some());
+            // A value that a user has set must stay that of its command.
+            let is_assigned = self.commands.get(&setpoint.command_id).is_none_or(|record| record.kind == CommandKind::Action);
+            if let Value::F64(due) = setpoint.value
+                && is_timer
+                && is_assigned
+                && due > 0.0
+            {
+                let setpoint = Arc::make_mut(setpoint);
+                setpoint.value = Value::F64((due + shift.as_millis() as f64 / 1e3).max(1.0));
+                // The process has the old value until its next action, so the setpoint does not count as verified.
+                setpoint.state = CommandState::Written;
+                effects.push(Effect::TagChanged { tag: tag.clone() });
+            }
+        }
+    }
+
     /// Returns the error for a call of `tag` whose actor already waits for the sender, directly or through other actors.
     pub(super) fn find_deadlock(&self, sender: &ActionSender, tag: &TagPath) -> Option<Message> {
         let ActionSender::Blocked { device: caller, .. } = sender else { return None };
@@ -118,11 +146,9 @@ impl Machine {
         (!has_returned && owned_since <= sent && self.time < sent.saturating_add(*wait)).then_some(device)
     }
 
-    /// Raises the alarm for an accepted cast that has failed, and for any action that has expired in an actor's mailbox.
+    /// Raises the alarm for an accepted cast that has failed, and for any command that has expired in an actor's mailbox.
     pub(crate) fn raise_if_message_lost(&mut self, id: &CommandId, effects: &mut Vec<Effect>) {
-        let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Action && record.accepted.is_some()) else {
-            return;
-        };
+        let Some(record) = self.commands.get(id).filter(|record| record.accepted.is_some()) else { return };
         let is_cast = record.call.sender == ActionSender::Cast;
         let is_lost = match record.state() {
             CommandState::Expired => is_cast || self.is_actor_tag(&record.tag),
