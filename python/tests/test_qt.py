@@ -267,6 +267,49 @@ def test_curve_fetches_arrays_outside_the_gui_thread(optics, feed, monkeypatch):
     assert "disconnected" in curve.legend.text() and curve.plot.listDataItems()[0].opts["pen"].color().name() == "#808080"
 
 
+def test_trace_that_was_measured_on_request_does_not_become_stale(optics, feed):
+    with labkeeper.connect(optics.endpoints, timeout=60) as lab:
+        lab.measure("hall/spec/spectrum")
+        optics_feed = Feed(lab)
+        until(lambda: lab.read("hall/spec/spectrum").quality == "uncertain:stale", "the measurement is old")
+        curve = shown(Curve(optics_feed, "hall/spec/spectrum"))
+        try:
+            until(lambda: len(curve.y_values), "the old measurement is shown")
+            wait_for_text(curve.legend, "counts, measured 20")
+            assert curve.plot.listDataItems()[0].opts["pen"].color().name() != "#808080"
+        finally:
+            optics_feed.close()
+
+
+def test_action_button_shows_the_progress_and_stops_the_action(optics, feed):
+    with labkeeper.connect(optics.endpoints, timeout=60) as lab:
+        optics_feed, outcomes = Feed(lab), []
+        button = shown(ActionButton(optics_feed, "hall/spec/scan"))
+        button.finished.connect(outcomes.append)
+        try:
+            until(lambda: optics_feed.reading(button.tag) is not None, "the button is live")
+            assert button.stop_button.isHidden()
+            button.button.click()
+            wait_for_text(button.status, "line ")
+            button.stop_button.click()
+            until(lambda: outcomes, "the action has ended")
+            assert (outcomes[0].state, button.status.text(), button.stop_button.isHidden()) == ("cancelled", "cancelled", True)
+        finally:
+            optics_feed.close()
+
+
+def test_trend_has_an_axis_for_each_unit(lab, feed):
+    lab.set(LEVEL, 900, wait="verified")
+    water = "cryo/chiller-1/outlet_temperature"
+    trend = shown(Trend(feed, [LEVEL, water, "furnace/psu-1/voltage"]))
+    until(lambda: list(trend.axes) == ["V", "degC"], "both axes are shown")
+    until(lambda: trend.axes["V"].range[1] >= 900 and 1 < trend.axes["degC"].range[1] < 100, "each axis has the range of its curves")
+    assert trend.curves[water].getViewBox() is trend.axes["degC"].linkedView()
+    trend.tags = water
+    until(lambda: list(trend.axes) == ["degC"], "one axis is left")
+    assert trend.plot.listDataItems() == [trend.curves[water]]
+
+
 def test_reduced_curve_keeps_its_peaks_and_shows_details_when_zoomed():
     x, y = np.arange(1_000_000), np.zeros(1_000_000)
     y[[123_456, 123_457, 999_999]] = 7, np.nan, -3

@@ -1,6 +1,8 @@
 """Drivers with array tags. They use only the standard library, so that the node can run them without installed packages."""
 
-from labkeeper.driver import Driver, tag
+import time
+
+from labkeeper.driver import Driver, action, tag
 
 
 class Spectrometer(Driver):
@@ -28,3 +30,9 @@ class Spectrometer(Driver):
     @tag
     def spectra_read(self) -> int:
         return self.reads
+
+    @action(timeout="2min")
+    def scan(self):
+        for line in range(2_000):
+            time.sleep(0.05)
+            yield f"line {line}"

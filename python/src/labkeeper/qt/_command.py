@@ -93,6 +93,10 @@ class CommandWidget(QWidget):
             return f"lost: device has {self._describe(reading, lost.actual)}", RED
         return state_text(state), RED if state in _FAILED_STATES else GREY if state == "verified" else ""
 
+    def _show_command(self, command: Outcome) -> None:
+        """Shows the state of a command in progress."""
+        self._show_progress(command.ramp.state if command.ramp and command.ramp.state != "done" else state_text(command.state))
+
     def _hint(self) -> str:
         """Returns a text that takes precedence over the state of a command."""
         return ""
@@ -215,7 +219,7 @@ class CommandWidget(QWidget):
             self._on_result(sequence, result)
 
     def _follow(self, sequence: int, command: Outcome) -> None:
-        self._show_progress(command.ramp.state if command.ramp and command.ramp.state != "done" else state_text(command.state))
+        self._show_command(command)
         self._feed.ask(self, lambda: command.wait(FOLLOW_EVERY_MS / 1e3), lambda result: self._on_result(sequence, result))
 
     def _on_result(self, sequence: int, result: Outcome | Exception) -> None:

@@ -32,7 +32,7 @@ class Plot(QWidget):
         self._feed = feed
         self._curves: dict[str, Any] = {}
         self._omitted: Container[str] = ()
-        axes = {"left": _ValueAxis("left"), "bottom": x_axis or pyqtgraph.AxisItem("bottom")}
+        axes = {"left": ValueAxis("left"), "bottom": x_axis or pyqtgraph.AxisItem("bottom")}
         self.plot: Any = pyqtgraph.PlotWidget(axisItems=axes, background=self.palette().base().color())
         self.plot.showGrid(x=True, y=True, alpha=0.15)
         self.plot.getPlotItem().setContentsMargins(4, 10, 12, 4)
@@ -67,6 +67,10 @@ class Plot(QWidget):
         self._curves[tag].setVisible(not self._curves[tag].isVisible())
         self._show_legend(self._omitted)
 
+    def _note(self, tag: str) -> str:
+        reading = self._feed.reading(tag)
+        return self._feed.problem(tag) or (reading.unit if reading is not None else "")
+
     def _show_legend(self, omitted: Container[str]) -> None:
         """Shows each tag with its unit, or with the reason why it has no good value. The tags in `omitted` also get a note."""
         self._omitted = omitted
@@ -75,8 +79,7 @@ class Plot(QWidget):
         self.legend.setToolTip(shared)
         entries = []
         for tag, curve in self._curves.items():
-            reading = self._feed.reading(tag)
-            notes = (self._feed.problem(tag) or (reading.unit if reading is not None else ""), OMITTED_NOTE if tag in omitted else "")
+            notes = (self._note(tag), OMITTED_NOTE if tag in omitted else "")
             name, note = tag.removeprefix(f"{shared}/"), ", ".join(filter(None, notes))
             text = html.escape(f"{name} ({note})" if note else name)
             colour = pyqtgraph.mkPen(curve.opts["pen"]).color().name()
@@ -86,7 +89,7 @@ class Plot(QWidget):
         self.legend.setText(" &nbsp; ".join(entries) or "(no tag)")
 
 
-class _ValueAxis(pyqtgraph.AxisItem):  # type: ignore[misc]
+class ValueAxis(pyqtgraph.AxisItem):  # type: ignore[misc]
     """An axis with readable logarithmic ticks. The ticks of pyqtgraph overlap on a wide range, and are missing on a narrow one."""
 
     def logTickValues(self, low: float, high: float, size: float, stdTicks: object) -> list[tuple[float | None, list[float]]]:

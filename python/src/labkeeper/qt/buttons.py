@@ -10,6 +10,7 @@ from typing import Any
 from qtpy.QtGui import QAction
 from qtpy.QtWidgets import QApplication, QHBoxLayout, QMenu, QPushButton, QWidget
 
+from .._commands import start
 from ..types import Outcome, Reading, Value
 from ._command import CommandWidget, state_text
 from ._designer import FeedOrParent, qt_property
@@ -161,7 +162,9 @@ class Choice(_StateControl):
 
 
 class ActionButton(CommandWidget):
-    """Runs an action. The button is disabled until the action ends.
+    """Runs an action, and shows its progress. The button is disabled until the action ends.
+
+    `stop_button` appears meanwhile. It withdraws an action that has not started, and stops a long action at its next step.
 
     Args:
         feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
@@ -199,7 +202,12 @@ class ActionButton(CommandWidget):
         self.button.setAutoDefault(False)
         self.button.clicked.connect(self._run)
         self.finished.connect(self._finished)
-        self._add_control(self.button)
+        self._running: Outcome | None = None
+        self._is_stopping = False
+        self.stop_button = QPushButton("Stop")
+        self.stop_button.setAutoDefault(False)
+        self.stop_button.clicked.connect(self._stop)
+        self._add_control(self.button, self.stop_button)
         self._set_tag(tag)
 
     def _run(self) -> None:
@@ -209,12 +217,38 @@ class ActionButton(CommandWidget):
             self._last_state = ""
             self._send(self.value)
 
+    def _stop(self) -> None:
+        if (command := self._running) is None:
+            return
+        sequence, reason = self._sequence, self._reason
+
+        def done(result: Outcome | Exception) -> None:
+            if isinstance(result, Exception) and sequence == self._sequence and self._progress:
+                self._is_stopping = False
+                self._show_error(result)
+
+        self._is_stopping, self._error = True, None
+        self._show_command(command)
+        self._feed.do(self, lambda: command.cancel(reason), done)
+
+    def _abandon_command(self) -> None:
+        self._running, self._is_stopping = None, False
+        super()._abandon_command()
+
+    def _show_command(self, command: Outcome) -> None:
+        self._running = command
+        state = "running" if command.state == "dispatched" else state_text(command.state)
+        self._show_progress("stopping" if self._is_stopping else command.progress or state)
+
     def _finished(self, outcome: Outcome) -> None:
+        if outcome.state == "cancelled" and self._is_stopping:
+            self._error = None
         self._last_state = "done" if outcome else state_text(outcome.state)
         self._show()
 
     def _command(self, tag: str, value: Value | None, unit: str, key: str | None) -> Outcome:
-        return self._feed.lab.run(tag, value, wait="committed", reason=self._reason, key=key, arguments=self.arguments)
+        lab = self._feed.lab
+        return lab._execute(start(lab._session, tag, value, self.arguments, self._reason, key))
 
     def _question(self, reading: Reading, value: Value | None) -> str:
         return f"Run {reading.tag}?" if value is None else f"Run {reading.tag} with {self._describe(reading, value)}?"
@@ -228,6 +262,7 @@ class ActionButton(CommandWidget):
     def _show_control(self, reading: Reading | None) -> None:
         self.button.setText(_literal(self._text or self._tag.rpartition("/")[2].replace("_", " ").capitalize()))
         self.button.setEnabled(not self._progress)
+        self.stop_button.setVisible(bool(self._progress) and self._running is not None)
 
 
 def _literal(text: str) -> str:

@@ -18,6 +18,7 @@ from ..frames import Array, columns
 from ..tables import History
 from ._designer import FeedOrParent, qt_property
 from ._plot import Plot, drawable
+from ._unit_axes import UnitAxes
 
 # One row per pixel of a wide window.
 POINTS = 2_000
@@ -33,6 +34,8 @@ LIVE_MAX = 6_000
 
 class Trend(Plot, QWidget):
     """Plots the recent history of some tags. Lines break at bad values and gaps, and gaps are shaded. `plot` is the pyqtgraph widget.
+
+    Each unit has its own y axis. `axes` has them by unit. The first one is on the left, and the others are on the right.
 
     Args:
         feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
@@ -60,6 +63,7 @@ class Trend(Plot, QWidget):
         super().__init__(feed, log, parent, pyqtgraph.DateAxisItem())
         self.plot.setMouseEnabled(x=False)
         self.curves: dict[str, Any] = {}
+        self._unit_axes = UnitAxes(self.plot.getPlotItem())
         self.shades: list[Any] = []
         self._history: dict[str, Array] = {}
         self._live: dict[str, deque[tuple[float, float]]] = {}
@@ -70,6 +74,10 @@ class Trend(Plot, QWidget):
         timer.timeout.connect(self._draw)
         timer.start(DRAW_EVERY_MS)
 
+    @property
+    def axes(self) -> dict[str, Any]:
+        return self._unit_axes.by_unit
+
     def _set_span(self, span: Duration) -> None:
         self._span_s, self._span, self._reload_at = seconds(span), str(span), 0.0
 
@@ -78,6 +86,7 @@ class Trend(Plot, QWidget):
         names = dict.fromkeys(tags.replace(",", " ").split() if isinstance(tags, str) else map(str, tags))
         for tag in self.curves:
             self._feed._resubscribe(tag, "", self._add)
+        self._unit_axes.arrange({}, self._log)
         self.curves = self._replace_curves(names)
         self._history = {tag: np.empty((0, 2)) for tag in names}
         self._live = {tag: deque(maxlen=LIVE_MAX) for tag in names}
@@ -104,6 +113,8 @@ class Trend(Plot, QWidget):
             self._feed.ask(self, lambda: lab.history(tags, f"-{span_s:f}s", points=POINTS), lambda result: self._loaded(tags, result))
         now = lab.now().timestamp()
         self.plot.setXRange(now - span_s, now, padding=0)
+        readings = {curve: self._feed.reading(tag) for tag, curve in self.curves.items()}
+        self._unit_axes.arrange({curve: reading.unit for curve, reading in readings.items() if reading is not None}, self._log)
         omitted = set()
         for tag, curve in self.curves.items():
             points = np.concatenate([self._history[tag], np.array(self._live[tag]).reshape(-1, 2)])
