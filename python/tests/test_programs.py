@@ -221,6 +221,17 @@ def test_step_is_executed_once_and_its_result_and_exception_are_replayed():
     assert (calls, seen[:2], seen[2][2], seen[3:]) == (["read", "leak"], [[1.5, [0, 1], math.inf], (5, "wet")], "set", seen[:3])
 
 
+def test_step_returns_a_reading_and_replays_it():
+    seen = []
+
+    def run(self, lab):
+        seen.append((self.step("one", lab.measure, RESISTANCE), self.step("several", lab.measure, [RESISTANCE])))
+        self.sleep("1h")
+
+    assert run_program(program(run), tags={RESISTANCE: 2.5}, kill_at="each step").state == "done"
+    assert len(seen) > 2 and {(one * 2, one.quality, several[RESISTANCE].value) for one, several in seen} == {(5, "good", 2.5)}
+
+
 def test_steps_inside_a_step_are_replayed():
     def point(self, lab, level):
         self.once(f"set {level}", lab.set, TARGET, level)

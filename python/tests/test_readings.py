@@ -3,13 +3,16 @@
 import pickle
 import random
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import numpy as np
+import pandas as pd
 import pint
 import pytest
 from test_core import TAG, history_response
 
 import labkeeper
+from labkeeper._results import decode_result, encode_result
 from labkeeper.types import AlarmTable
 
 GOOD, BAD = 1, 6
@@ -48,6 +51,61 @@ def test_comparison_that_has_no_right_result_raises():
     ):
         with pytest.raises(error, match=pattern):
             print(one == other)
+
+
+def test_reading_is_its_value_in_comparisons_arithmetic_and_numpy():
+    four, six, trace = reading(4.0), reading(6, "u16"), reading(np.arange(3.0), is_array=True)
+    assert four > 3 and 3 < four <= 4 and not four >= six and max(four, six) is six and reading(float(np.float32(0.1)), "f32") <= 0.1
+    results = [
+        four * 2,
+        10 - four,
+        six / four,
+        six // 4,
+        six % 4,
+        2**six,
+        -four,
+        abs(reading(-1)),
+        round(reading(1.26), 1),
+        sum([four, six]),
+    ]
+    assert results == [8, 6, 1.5, 1, 2, 64, -4, 1, 1.3, 10] and {type(result) for result in results} == {int, float}
+    assert (np.mean([four, six]), np.sqrt(four), np.float64(3) < four, np.mean(trace)) == (5, 2, True, 1)
+    assert (np.array([four, six]).dtype, list(np.ones(2) * four), list(trace * four + 1)) == (float, [4, 4], [1, 5, 9])
+    assert four * reading(2.0, unit="A") == 8 and four * pint.Quantity(1, "V") == pint.Quantity(4, "V")
+    assert np.float64(0.1) == reading(float(np.float32(0.1)), "f32") and list(np.array([4, 5]) == four) == [True, False]
+    metadata = {name: value for name, value in vars(four).items() if name not in ("tag", "value", "quality", "time")}
+    assert (
+        np.mean(labkeeper.Readings({f"s/d/t{n}": (1, n, 4, GOOD, None) for n in (1, 2)}, {"s/d/t1": metadata, "s/d/t2": metadata})) == 1.5
+    )
+
+
+def test_calculation_that_has_no_right_result_raises():
+    uses = (lambda r: r > 3, lambda r: 1 + r, abs, round, np.sqrt, np.mean, lambda r: np.mean([1, r]), lambda r: np.ones(2) * r)
+    for use in uses:
+        with pytest.raises(labkeeper.BadQuality, match="bad:timeout"):
+            use(reading(4.0, quality="bad:timeout"))
+        with pytest.raises(TypeError):
+            use(reading("4", "string(16)"))
+    for use in (np.add, min, lambda one, other: one - other):
+        with pytest.raises(TypeError, match="is in mV"):
+            use(reading(4.0), reading(4.0, unit="mV"))
+
+
+def test_containers_keep_bad_readings_and_texts():
+    readings = [reading(4.0, quality="bad:timeout"), reading("SN 7", "string(16)")]
+    for kept in (
+        np.array(readings, object),
+        pd.Series(readings),
+        pd.DataFrame({"r": readings}).r,
+        pd.DataFrame([{"r": r} for r in readings]).r,
+    ):
+        assert [one.quality for one in kept] == ["bad:timeout", "good"]
+
+
+def test_step_result_keeps_readings():
+    mode = reading(1, "u16", labels={1: "busy"}, time=datetime(2026, 1, 2, 3, 4, 5, 6, UTC))
+    result = {"mode": mode, "more": [reading(np.arange(3, dtype="u2"), is_array=True), reading(None, quality="bad:timeout", why="silent")]}
+    assert decode_result(encode_result(result)) == result
 
 
 def test_two_readings_are_compared_by_all_fields():

@@ -6,18 +6,30 @@ import contextlib
 import dataclasses
 import json
 from collections.abc import Iterator
+from datetime import datetime
 from typing import Any
 
 from ._journal import RESULT_BYTES_MAX
 from ._time import EPOCH, from_ns
 from .errors import LabError
-from .types import Outcome, RampStatus, Via
+from .tables import Readings
+from .types import Outcome, RampStatus, Reading, Via
 
 # An exception's arguments and attributes may take this much of a step. A longer exception keeps only the start of its message.
 _ERROR_BYTES_MAX = 4_000
+# The keys that mark readings in a step's result, and the plain fields of a stored reading with their defaults.
+_READING, _READINGS = "$reading", "$readings"
+_READING_FIELDS: dict[str, Any] = {
+    **dict.fromkeys(("tag", "unit", "quality", "owner", "why", "type", "access", "x", "number_format"), ""),
+    "is_array": False,
+}
 
 
-def _from_numpy(value: Any) -> Any:
+def _to_json(value: Any) -> Any:
+    if isinstance(value, Reading):
+        return {_READING: _encode_reading(value)}
+    if isinstance(value, Readings):
+        return {_READINGS: [_encode_reading(reading) for reading in value.values()]}
     if hasattr(value, "tolist"):
         return value.tolist()
     raise TypeError(f"it contains a {type(value).__name__}")
@@ -26,16 +38,50 @@ def _from_numpy(value: Any) -> Any:
 def encode_result(value: object) -> str:
     """Returns the JSON of a step's result. NumPy values become numbers and lists."""
     try:
-        text = json.dumps(value, default=_from_numpy, ensure_ascii=False)
+        text = json.dumps(value, default=_to_json, ensure_ascii=False)
         size = len(text.encode())
     except (TypeError, ValueError) as error:
-        remedy = "return numbers, texts, lists and dicts, such as float(reading)"
+        remedy = "return numbers, texts, readings, lists and dicts"
         raise TypeError(f"the step's result cannot be stored as JSON: {error}; {remedy}") from None
     if size > RESULT_BYTES_MAX:
         raise ValueError(
             f"the step's result has {size} bytes of JSON, more than {RESULT_BYTES_MAX}; write it to a file, and return its name"
         )
     return text
+
+
+def decode_result(text: str) -> Any:
+    """Reverses `encode_result`. The readings of several tags become a dict."""
+
+    def restore(item: dict[str, Any]) -> Any:
+        if item.keys() == {_READINGS}:
+            return {record["tag"]: _decode_reading(record) for record in item[_READINGS]}
+        return _decode_reading(item[_READING]) if item.keys() == {_READING} else item
+
+    return json.loads(text, object_hook=restore)
+
+
+def _encode_reading(reading: Reading) -> dict[str, Any]:
+    """Keeps the sample, and what is needed to compare and show it. A description would take most of the journal's space."""
+    record = {name: value for name in _READING_FIELDS if (value := getattr(reading, name))}
+    record |= {"value": reading.value, "time": reading.time and reading.time.isoformat()}
+    if reading.labels:
+        record["labels"] = list(reading.labels.items())
+    if (dtype := getattr(reading.value, "dtype", None)) is not None:
+        record["dtype"] = str(dtype)
+    return record
+
+
+def _decode_reading(record: dict[str, Any]) -> Reading:
+    value = record["value"]
+    if "dtype" in record:
+        import numpy as np
+
+        value = np.array(value, record["dtype"])
+    time = record["time"] and datetime.fromisoformat(record["time"])
+    fields = {name: record.get(name, default) for name, default in _READING_FIELDS.items()}
+    labels = dict(record.get("labels", ()))
+    return Reading(value=value, time=time, labels=labels, setpoint=None, limits=None, description="", ramp=None, **fields)
 
 
 def _is_json(value: object) -> bool:

@@ -12,7 +12,7 @@ from typing import Any
 
 from ._hold import JournaledHold
 from ._journal import Step, retry
-from ._results import encode_result
+from ._results import decode_result, encode_result
 from ._run_journaling import _FIRST_READING_S, JournaledRun, _label
 from ._time import Duration, seconds
 from ._until import Condition, hold_seconds
@@ -33,7 +33,7 @@ class RunSteps(JournaledRun):
                 finally:
                     task.depth -= 1
                 self._leave_journal(task)
-        return json.loads(step.result)
+        return decode_result(step.result)
 
     def until(self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None) -> Any:
         self.activity = self._tasks.current().activity = f"waiting for {tag}"

@@ -111,6 +111,12 @@ class Readings(_Table, Mapping[str, Reading]):
     def __len__(self) -> int:
         return len(self._cells)
 
+    def __array__(self, dtype: Any = None, copy: bool | None = None) -> Any:
+        """Gives NumPy the values in the order of the tags. Raises `BadQuality` if one is bad."""
+        import numpy as np
+
+        return np.array(list(self.values()), dtype)
+
     def __repr__(self) -> str:
         lines = [f"\n  {self[tag]}" for tag in list(self)[:50]]
         return f"<{type(self).__name__} of {len(self)} tags{''.join(lines)}{' ...' if len(lines) < len(self) else ''}>"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import numbers
-import struct
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from . import _html
+from ._arithmetic import Arithmetic, as_stored
 from ._time import Duration
 from ._wire import Value as Value
 from .errors import BadQuality, LabError
@@ -35,7 +35,6 @@ CommandState = Literal[
     "unknown",
     "unspecified",
 ]
-_F32_MAX = 3.4028234e38
 
 
 def _is_same(left: Any, right: Any) -> bool:
@@ -99,11 +98,12 @@ class RampStatus:
 
 
 @dataclass(frozen=True)
-class Reading:
+class Reading(Arithmetic):
     """A tag's latest sample.
 
-    `float`, `int`, `bool`, a format such as ".2f" and `==` with a plain value all use its value. If the quality is bad, they raise
-    `BadQuality`, and `value` is the last good value. Two readings are equal only if all their fields are equal.
+    `float`, `int`, `bool`, a format such as ".2f", arithmetic, comparisons and NumPy all use its value. If the quality is bad, they raise
+    `BadQuality`, and `value` is the last good value. Two readings are equal only if all their fields are equal. They can be added,
+    subtracted and ordered only if their units do not differ.
     """
 
     tag: str
@@ -207,10 +207,7 @@ class Reading:
         if isinstance(other, str) != isinstance(value, str):
             labels = f"; its labels are {', '.join(map(repr, self.labels.values()))}" if self.labels else ""
             raise TypeError(f"{self.tag} has the type {self.type}, and cannot be compared with {other!r}{labels}")
-        if self.type == "f32" and isinstance(other, float) and abs(other) <= _F32_MAX and value != other:
-            # A device that was set to 0.1 holds the nearest 32-bit number.
-            other = struct.unpack("f", struct.pack("f", other))[0]
-        return value == other
+        return bool(value == as_stored(self, other))
 
     def __str__(self) -> str:
         return f"{self.tag} = {self._shown()} {self.unit}".rstrip() + ("" if self.is_good else f" ({self.quality})")
