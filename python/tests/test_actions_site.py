@@ -37,18 +37,13 @@ def env(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def hall(tmp_path_factory, env):
-    """One node with the test drivers, and with the actor from the docs."""
-    folder = tmp_path_factory.mktemp("ledger")
-    (folder / "pyproject.toml").write_text('[project]\nname = "ledger"\nversion = "1"\n')
-    (folder / "ledger.py").write_text("\n".join(block for block in page_blocks() if "pykka" not in block and "connect" not in block))
-    tool("install", folder, **env)
+    """One node with the test drivers."""
     with contextlib.ExitStack() as stack:
         stage, follower = (stack.enter_context(contextlib.closing(TwinServer(ACTORS.load("Stage")))) for _ in range(2))
         text = add_device(HEAD, ACTORS, "stage", "Stage", f"tcp://{stage.address}", timeout="1s")
         text = add_device(text, ACTORS, "follower", "Follower", f"tcp://{follower.address}")
         text = add_device(text, ACTORS, "source", "Source", "own")
         text = add_device(text, ACTORS, "misspelled", "Misspelled", "own")
-        text = add_device(text, Code(folder), "averager", "Averager", "none")
         text += '[interlocks.low]\nstage = "interlock"\nrequire = "hall/source/level < 5"\ntags = ["hall/stage/sweep"]\n'
         site = stack.enter_context(Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env))
         lab = stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
@@ -139,16 +134,11 @@ def test_changes_reach_the_driver_and_an_unknown_tag_raises_an_alarm(hall):
     until(lambda: [alarm for alarm in hall.lab.alarms() if "misspelled/subscription_failed" in alarm.name], "the alarm is raised")
 
 
-def test_actor_from_the_docs_responds(hall, monkeypatch, capsys):
-    monkeypatch.setenv("LABKEEPER_ENDPOINTS", hall.site.endpoints)
-    good(hall.lab, "hall/averager/count")
-    exec(next(block for block in page_blocks() if "labkeeper.connect" in block), {})
-    assert capsys.readouterr().out == "{'mean': 3.0, 'count': 2}\n" * 2
-
-
-def test_pykka_actor_from_the_docs_responds(capsys):
-    exec("\n".join(block for block in page_blocks() if "class Summary" in block or "pykka" in block), {"__name__": __name__})
-    assert capsys.readouterr().out == "Summary(mean=3.0, count=2)\n"
+def test_drivers_from_the_docs_have_their_actions():
+    names = {"__name__": __name__}
+    exec("\n".join(page_blocks()), names)
+    assert tags(names["Spectrometer"])["acquire"]["action"] == {"timeout": "30s", "parameters": ["exposure", "averages"]}
+    assert "home" in tags(names["Stage"]) and "subscription_failed" in tags(names["Shutter"])
 
 
 def test_failover_keeps_a_result_and_never_resumes_a_long_action(tmp_path, env):

@@ -212,6 +212,13 @@ def test_keyboard_interrupt_names_the_pending_command():
         FakeSite(KeyboardInterrupt()).set(key="k")
 
 
+def test_keyboard_interrupt_says_how_to_stop_an_action():
+    site = FakeSite(KeyboardInterrupt())
+    with pytest.raises(KeyboardInterrupt) as interrupt:
+        site.run(_commands.run(site.session, TAG, key="k"))
+    assert interrupt.value.__notes__[-1].endswith(f"lab.cancel({make_id('k')!r})")
+
+
 def test_a_key_has_the_same_id_in_every_version():
     assert make_id("scan-7/point-12") == "e359955a-6551-5696-8800-6750c9e1fa3b"
 

@@ -7,6 +7,7 @@ status. A node that has already dropped the id rejects the command as expired. A
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import replace
@@ -15,7 +16,7 @@ from typing import Any, Literal, cast
 from . import _control, _tags, errors
 from ._core import Plan
 from ._json import encode
-from ._session import Session, make_id
+from ._session import Sender, Session, make_id
 from ._time import Duration, from_ns, seconds
 from ._wire import Message, Value, enum_name, from_value, to_value
 from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable, VerifyFailed
@@ -25,6 +26,8 @@ from .types import CommandState, Outcome, Wait
 WAIT_MS = 500
 # How long a call waits beyond its command's deadline. A write that starts at the last moment is tried three times, 2 s apart by default.
 GRACE_S = 7.0
+# How long a message waits for a busy actor if its sender does not wait. It covers a long action, and the quarantine of a crashing actor.
+MAILBOX_S = 3600.0
 
 _WAIT_LEVELS = ("committed", "written", "verified")
 _ERRORS: dict[str, type[LabError]] = {
@@ -38,6 +41,9 @@ _ERRORS: dict[str, type[LabError]] = {
 }
 _EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
 _BAD_REQUEST, _NOT_STOPPED = "LAB5001", "LAB3032"
+_DEADLOCK = "LAB3033"
+_DEADLOCK_REMEDY = 'Send it with wait="committed". To use the actor\'s own action or kept tag, call the method or assign the attribute.'
+_ERRORS_BY_CODE: dict[str, type[LabError]] = {_EXPIRED: errors.Expired, _DEADLOCK: errors.Deadlock}
 _STOP_REMEDY = "Assume that it is still moving, and stop it at the device."
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
@@ -106,10 +112,12 @@ def run(
         value: The value to write, if the action takes one.
         arguments: The named arguments for an action of a Python driver, up to 4,096 bytes as JSON. Its return value is the outcome's
             `result`.
-        wait: The state to wait for: "committed", "written" or "verified".
+        wait: The state to wait for: "committed", "written" or "verified". With "committed", a message to or from an actor raises an alarm
+            if it fails.
         reason: The reason for the audit log.
         key: An idempotency key. All calls with the same key run the action once, and give the same result.
-        expires: The action never starts after this time. The default is the lab's timeout.
+        expires: The action never starts after this time. The default is the lab's timeout. A message to an actor waits until `timeout`,
+            or for an hour with `wait="committed"`.
         timeout: The longest wait. By default, the call waits as `set` does, and also for the action's own timeout.
         check: If false, an error is returned in the `Outcome` instead of being raised.
 
@@ -118,13 +126,24 @@ def run(
         >>> lab.run("vacuum/wheel-1/step", key="sample 7").replayed
         True
     """
+    fields = _action_fields(tag, value, arguments, reason)
+    outcome = yield from _submit(session, "RunAction", fields, value, make_id(key), wait, expires, timeout)
+    return outcome.check() if check else outcome
+
+
+def start(session: Session, tag: str, value: Any, arguments: Mapping[str, object] | None, reason: str, key: str | None) -> Plan[Outcome]:
+    """Commits an action for a caller that follows its outcome. It does not wait longer in a mailbox, and its failure raises no alarm."""
+    fields = _action_fields(tag, value, arguments, reason) | {"messaging": None}
+    return (yield from _submit(session, "RunAction", fields, value, make_id(key), "committed", None, None)).check()
+
+
+def _action_fields(tag: str, value: Any, arguments: Mapping[str, object] | None, reason: str) -> dict[str, Any]:
     fields = {"tag": tag, "reason": reason}
     if arguments is not None:
         if value is not None or not isinstance(arguments, Mapping):
             raise TypeError(f"{tag}: pass either a value, or a dict as arguments")
         fields["arguments_json"] = encode(arguments, f"the arguments of {tag}")
-    outcome = yield from _submit(session, "RunAction", fields, value, make_id(key), wait, expires, timeout)
-    return outcome.check() if check else outcome
+    return fields
 
 
 def select(session: Session, tag: str, value: Value | None = None) -> Plan[str]:
@@ -288,9 +307,24 @@ def _submit(
 ) -> Plan[Outcome]:
     tag, level = fields["tag"], _level(wait)
     lifetime = session.timeout if expires is None else seconds(expires)
-    until = session.until(lifetime + GRACE_S if timeout is None else timeout)
+    sender = session.sender()
+    if sender and timeout is None and wait != "committed":
+        timeout = sender.time_left
+    wait_s = lifetime + GRACE_S if timeout is None else seconds(timeout)
+    until = session.until(wait_s)
     send_deadline = min(until, session.until(lifetime))
+    # The time that a command may also wait in an actor's mailbox.
+    mailbox_s = 0.0
+    if expires is None and (wait == "committed" or timeout is not None):
+        mailbox_s = MAILBOX_S if wait == "committed" else min(max(wait_s - lifetime, 0.0), MAILBOX_S)
+    mailbox_ms = round(mailbox_s * 1e3)
+    if method == "RunAction" and (sender or mailbox_ms or wait == "committed"):
+        fields.setdefault("messaging", _messaging(sender, wait, wait_s) | {"mailbox_ms": mailbox_ms})
     try:
+        if sender and str(tag).startswith(f"{sender.device}/"):
+            if sender.is_blocked and wait != "committed":
+                raise errors.Deadlock(f"deadlock: {sender.device.partition('/')[2]} -> {tag}", _DEADLOCK, _DEADLOCK_REMEDY)
+            lifetime += mailbox_s if method == "SetSetpoint" else 0
         if hasattr(value, "m_as"):
             unit = fields.get("unit") or (yield from _tags.read(session, tag)).unit
             value = _magnitude(value, tag, unit)
@@ -313,7 +347,7 @@ def _submit(
         until += response.command.action_timeout_ms / 1e3 if timeout is None else 0
         outcome = yield from _follow(session, response.command, wait, until, follows_ramp=timeout is None)
         # The site stores the deadline of the first request with this id, and all retries of this call have the same deadline.
-        return outcome if response.command.deadline_unix_ms in (0, deadline_ms) else _as_replayed(outcome)
+        return outcome if response.command.deadline_unix_ms in (0, deadline_ms, deadline_ms + mailbox_ms) else _as_replayed(outcome)
     except LabError as error:
         if isinstance(error, InDoubt):
             error.remedy = f"Call lab.command({id!r}) for its outcome once the site is reachable."
@@ -322,17 +356,31 @@ def _submit(
         error.command = Outcome(id, tag, value, state, error=error.with_traceback(None), _via=session.via)
         return error.command
     except BaseException as interrupt:
-        _explain_interrupt(interrupt, tag, id, may_ramp=method == "SetSetpoint")
+        _explain_interrupt(interrupt, tag, id, may_ramp=method == "SetSetpoint", is_action=method == "RunAction")
         raise
 
 
-def _explain_interrupt(interrupt: BaseException, tag: str, id: str, *, may_ramp: bool) -> None:
+def _messaging(sender: Sender | None, wait: Wait, wait_s: float) -> dict[str, Any]:
+    """Returns the fields of `Messaging` that say who waits for an action."""
+    if sender is None:
+        return {"is_cast": wait == "committed"}
+    blocked_ms = math.ceil(min(wait_s * 1e3, 2**32 - 1)) if sender.is_blocked else 0
+    return {"is_cast": wait == "committed", "sender": sender.device.partition("/")[2], "blocked_ms": blocked_ms}
+
+
+def _explain_interrupt(interrupt: BaseException, tag: str, id: str, *, may_ramp: bool, is_action: bool = False) -> None:
     """Adds notes to a `KeyboardInterrupt` or to asyncio's `CancelledError`, because these end only the wait and not the command."""
     if isinstance(interrupt, Exception | GeneratorExit) or any(id in note for note in getattr(interrupt, "__notes__", ())):
         return
     interrupt.add_note(f"The command to {tag} may still be executed: call lab.command({id!r}) for its outcome.")
+    prefix = "" if isinstance(interrupt, KeyboardInterrupt) else "await "
+    if is_action:
+        effect = "To withdraw it before it starts, or to stop it at its next step"
+        interrupt.add_note(
+            f"The action continues. {effect}, run this line, or `labkeeper cancel {id}` in a shell:\n    {prefix}lab.cancel({id!r})"
+        )
     if may_ramp:
-        call = f"{'' if isinstance(interrupt, KeyboardInterrupt) else 'await '}lab.ramp({str(tag)!r}).stop()"
+        call = f"{prefix}lab.ramp({str(tag)!r}).stop()"
         interrupt.add_note(f"A ramp continues. To stop it, run this line, or `labkeeper ramp stop {tag}` in a shell:\n    {call}")
 
 
@@ -372,8 +420,9 @@ def _follow(session: Session, status: Message, wait: Wait, until: float, *, foll
         detail = f": {error.message}"
     except BaseException as interrupt:
         # A command has no ramp until the owner starts it.
-        is_starting = enum_name("CommandKind", status.kind) != "action" and enum_name("CommandState", status.state) == "committed"
-        _explain_interrupt(interrupt, status.tag, status.id, may_ramp=status.HasField("ramp") or is_starting)
+        is_action = enum_name("CommandKind", status.kind) == "action"
+        is_starting = not is_action and enum_name("CommandState", status.state) == "committed"
+        _explain_interrupt(interrupt, status.tag, status.id, may_ramp=status.HasField("ramp") or is_starting, is_action=is_action)
         raise
     return _outcome(session, status, _wait_timed_out(status.tag, enum_name("CommandState", status.state), wait, detail))
 
@@ -404,7 +453,7 @@ def _has_reached(status: Message, wait: Wait) -> bool:
 def _outcome(session: Session, status: Message, error: LabError | None = None) -> Outcome:
     state, value = cast(CommandState, enum_name("CommandState", status.state)), from_value(status.value)
     if state in _ERRORS or status.error.code:
-        kind = errors.Expired if status.error.code == _EXPIRED else _ERRORS.get(state, errors.OutcomeUnknown)
+        kind = _ERRORS_BY_CODE.get(status.error.code) or _ERRORS.get(state, errors.OutcomeUnknown)
         message = status.error.message or state
         error = kind(message if status.tag in message else f"{status.tag}: {message}", status.error.code, status.error.remedy)
     if isinstance(error, VerifyFailed):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._core import Nodes, Plan
 from ._time import Duration, seconds
@@ -18,12 +19,24 @@ if TYPE_CHECKING:
 _KEY_NAMESPACE = "7c0c7a1e-5b0e-4d53-9a55-6c61626b6565"
 
 
+class Sender(NamedTuple):
+    """The actor that sends a command."""
+
+    device: str
+    """Its segment and its name, with a slash between them."""
+    is_blocked: bool
+    """Whether the calling thread is the one that runs its methods."""
+    time_left: float | None
+    """How long the calling action may still wait, in seconds. None outside an action."""
+
+
 class Session:
     def __init__(self, nodes: Nodes, actor: str, timeout: Duration, lab: Any = None) -> None:
         self.nodes, self.actor, self.timeout = nodes, actor, seconds(timeout)
         self.via = Via(lab)
         # Control locks and selections belong to one client program of a user.
         self.client = f"python {os.urandom(4).hex()}"
+        self.sender: Callable[[], Sender | None] = lambda: None
         self.locks: list[ControlLock] = []
         self._recent_deadlines: deque[tuple[str, int]] = deque(maxlen=64)
 

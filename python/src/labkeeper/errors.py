@@ -30,6 +30,10 @@ class ControlLost(Rejected):
     by: str = ""
 
 
+class Deadlock(Rejected):
+    """An actor has called itself, or an actor that is waiting for it. The message shows the cycle. Nothing was written."""
+
+
 class Expired(LabError):
     """The command's deadline passed before it started. Nothing was written."""
 

@@ -17,15 +17,18 @@ from ._core import Call
 from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
 from ._run import Run
 from ._run_state import Failed
+from ._session import Sender
 from ._sync import Lab
 from ._time import Duration
+from ._timers import Timer, TimerThread, timer
 from ._until import Condition
 from .driver._class import Driver, Kept, Tag, Value, members, tag
 from .driver._port import ConfigError
+from .driver._transactions import Transactions
 from .errors import LabError, Rejected, Superseded, Unreachable
 from .types import Outcome
 
-__all__ = ["Computed", "Failed", "Kept", "Program"]
+__all__ = ["Computed", "Failed", "Kept", "Program", "Timer", "own_tag", "timer"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,7 +45,11 @@ _JOURNAL_FULL_GUIDANCE = (
 
 
 class Computed(Driver):
-    """Tags that are computed from other tags. A getter that calls `float(self.lab.get(...))` on a bad input produces a bad sample."""
+    """A driver without an instrument: computed tags, or an actor.
+
+    A getter that calls `float(self.lab.get(...))` on a bad input produces a bad sample. An action can assign to `Kept` tags, and its
+    assignments are committed with its result.
+    """
 
     lab: Lab
     """The client for use in getters. Its timeout is the device's timeout."""
@@ -50,6 +57,8 @@ class Computed(Driver):
     # process, and the next process gets the new keys.
     expected = tuple(kind for kind in LabError.__subclasses__() if kind is not Unreachable)
     _hello: Any
+    _transactions: Transactions | None = None
+    _timers: TimerThread | None = None
 
     def open(self) -> None:
         """Connects to the node, and restores the kept tags from their setpoints. A subclass's `open` must call this.
@@ -72,6 +81,12 @@ class Computed(Driver):
                 raise ConfigError(f"the kept tag {name} is not configured; add it with `labkeeper driver tags`")
             if (setpoint := own_tags[self._tag_path(name)].setpoint) and setpoint.value is not None:
                 vars(self)[name] = member.plain(setpoint.value)
+        if self._transactions and not isinstance(self, Program):
+            self.lab._session.sender = partial(self._sender, self._transactions)
+            self._timers = self._timers or TimerThread(self)
+
+    def _sender(self, transactions: Transactions) -> Sender:
+        return Sender(self._hello.device, threading.current_thread() is threading.main_thread(), transactions.time_left())
 
     def _tag_path(self, name: str) -> str:
         return f"{self._hello.device}/{name}"
@@ -83,8 +98,37 @@ class Computed(Driver):
             actor = f"program {hello.device}"[:100]
             return ProgramLab(hello.endpoint, actor=actor, token=hello.token, ca=hello.authority and ca.name, **more)
 
+    def _on_kept_read(self, name: str, current: Value) -> Value:
+        return self._transactions.read(name, current) if self._transactions else current
+
     def _store_kept(self, name: str, value: Value) -> None:
-        raise RuntimeError(f"{name} is stored by the site, and can be assigned only in a program's run()")
+        if not (self._transactions and self._transactions.assign(name, value)):
+            places = "a program's run(), or from feature level 4 in an actor's action or timer that is not a stop or a safe value"
+            raise RuntimeError(f"{name} is stored by the site, and can be assigned only in {places}")
+
+
+def own_tag(actor: Computed, name: str) -> str:
+    """Returns the path of one of an actor's own tags, for a message to itself. One class can serve several devices.
+
+    Args:
+        actor: The actor, usually `self`.
+        name: The name of the tag in the class.
+
+    Examples:
+        >>> from labkeeper.driver import action, on
+        >>> class Door(Computed):
+        ...     openings = Kept(0)
+        ...
+        ...     @action
+        ...     def count(self) -> None:
+        ...         self.openings += 1
+        ...
+        ...     @on("furnace/furnace-1/door_closed")
+        ...     def watch(self, reading: labkeeper.Reading) -> None:
+        ...         if not reading:
+        ...             self.lab.run(own_tag(self, "count"), wait="committed")
+    """
+    return actor._tag_path(name)
 
 
 class _StepMethod(Protocol):

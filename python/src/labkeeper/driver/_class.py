@@ -196,7 +196,7 @@ class Pushed(Member):
 
 
 class Kept(Member, Generic[T]):
-    """Persistent program state, stored as a setpoint. It is read and assigned like an attribute.
+    """Persistent state of an actor or a program, stored as a setpoint. It is read and assigned like an attribute.
 
     Args:
         default: The value until the tag is first set. Its type is the tag's type.

@@ -32,6 +32,7 @@ from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Columns, Pushes
+from ._transactions import Transactions
 
 if TYPE_CHECKING:
     from ._timer import KillTimer
@@ -294,7 +295,8 @@ class Runtime:
             self._pushes.start(hello.extra_credit)
         vars(self._driver).update(_push=self._push, _push_timed_columns=self._push_block, _hello=hello)
         self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event, self._guard)
-        vars(self._driver).update(_subscription_error=self._events.problem)
+        self._transactions = Transactions(self._driver, self._ask, hello.timeout_ms / 1e3)
+        vars(self._driver).update(_subscription_error=self._events.problem, _transactions=self._transactions)
         if hello.link == "tcp":
             self._driver.link = NodeLink(self, hello.timeout_ms)
         return PROTOCOL
@@ -359,7 +361,7 @@ class Runtime:
         _check_not_late(begin_by)
         with self._guard.requested(self._members[request.write.tag]):
             try:
-                return self._run_step(request)
+                return self._transactions.run_step(request, self._run_step)
             except WriteRefused as refusal:
                 # A failure would tell the caller that the action has done nothing.
                 return {"interrupted": printable(str(refusal))}

@@ -1,0 +1,46 @@
+"""An actor that can be busy, and can fail in each way. `test_actors.py` installs it together with the examples of the guide."""
+
+import time
+
+from labkeeper.driver import DeviceError, action
+from labkeeper.program import Computed, Kept, own_tag, timer
+
+
+class Clerk(Computed):
+    letters = Kept(0)
+    stamps = Kept(0, limits=(0, 10))
+
+    @action
+    def file(self) -> int:
+        self.letters += 1
+        return self.letters
+
+    @action(timeout="20s")
+    def tell(self) -> str:
+        return self.lab.run("hall/clerk/file", wait="committed").id
+
+    @action(timeout="2min")
+    def work(self):
+        self.letters = -1
+        while True:
+            time.sleep(0.05)
+            yield
+
+    @action
+    def fail(self, how: str) -> str:
+        self.letters += 1_000
+        if how == "refuse":
+            raise DeviceError("out of stamps")
+        if how == "exceed":
+            self.stamps = 11
+        if how == "wait for itself":
+            self.lab.set(own_tag(self, "stamps"), 1, wait="written")
+        return "x" * 5_000 if how == "overflow" else str(1 / 0)
+
+    @action
+    def remind_soon(self) -> None:
+        self.remind.start()
+
+    @timer
+    def remind(self) -> None:
+        raise DeviceError("nobody is in")

@@ -1,0 +1,183 @@
+"""Actors under real nodes: the examples of their guide, and the failures that it describes."""
+
+import contextlib
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from conftest import LONG_LEASE
+from harness import ROOT, Site, until
+from rigging import HEAD, good, tool
+from test_actions_site import add_device
+
+import labkeeper
+from labkeeper.driver._code import Code
+from labkeeper.program import Computed, Program, timer
+
+BLOCKS = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs/guides/actors.md").read_text(), re.MULTILINE | re.DOTALL)
+TAKE = "hall/counter/take"
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    """Returns the code of the guide's actors and of `mailroom.py`, and the environment in which it is installed."""
+    folder, env = tmp_path_factory.mktemp("guide"), {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))}
+    (folder / "pyproject.toml").write_text('[project]\nname = "guide"\nversion = "1"\n')
+    classes = [block for block in BLOCKS if "(Computed)" in block]
+    (folder / "guide.py").write_text("\n".join([*classes, (Path(__file__).parent / "mailroom.py").read_text()]))
+    tool("install", folder, **env)
+    return Code(folder), env
+
+
+def site_with(code, **classes):
+    text = HEAD
+    for name, cls in classes.items():
+        text = add_device(text, code, name, cls, "none")
+    return text
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, project):
+    code, env = project
+    text = site_with(code, counter="Counter", session="Session", left="Relay", right="Relay", clerk="Clerk")
+    # The sender's device timeout is the default deadline of its commands.
+    text = add_device(text, code, "sender", "Clerk", "none", timeout="3s")
+    with Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env) as site:
+        with labkeeper.Lab(site.endpoints, timeout=30) as lab:
+            for tag in ("counter/number", "session/user", "clerk/letters", "sender/letters"):
+                good(lab, f"hall/{tag}")
+        yield site
+
+
+@pytest.fixture
+def lab(site):
+    with labkeeper.Lab(site.endpoints, actor="ann", timeout=30) as lab:
+        yield lab
+
+
+def alarm(lab, name):
+    return until(lambda: next((alarm for alarm in lab.alarms() if name in alarm.name and alarm.active), None), f"{name} is raised")
+
+
+def test_examples_print_what_they_show(site, monkeypatch, capsys):
+    monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
+    for library in ("labkeeper.connect", "pykka"):
+        exec(next(block for block in BLOCKS if library in block), {"__name__": __name__})
+    assert capsys.readouterr().out == "1\n12\n12\n1\n"
+
+
+def test_action_starts_from_a_setpoint_and_its_state_can_be_read_at_once(lab):
+    lab.set("hall/counter/number", 100)
+    assert lab.run(TAKE).result == 101
+    reading = lab.measure("hall/counter/number")
+    assert (reading.value, reading.setpoint.value, reading.setpoint.actor) == (101, 101, "ann")
+
+
+@pytest.mark.parametrize(
+    ("how", "error", "text"),
+    [
+        ("refuse", labkeeper.DeviceFailed, "out of stamps"),
+        ("exceed", labkeeper.DeviceFailed, "stamps cannot be set to 11.*10"),
+        ("overflow", labkeeper.OutcomeUnknown, "4096 bytes"),
+        ("wait for itself", labkeeper.OutcomeUnknown, "deadlock: clerk -> hall/clerk/stamps"),
+        ("crash", labkeeper.OutcomeUnknown, "ZeroDivisionError"),
+    ],
+)
+def test_action_that_does_not_return_changes_nothing(lab, how, error, text):
+    before = lab.run("hall/clerk/file").result
+    with pytest.raises(error, match=text):
+        lab.run("hall/clerk/fail", how)
+    assert good(lab, "hall/clerk/letters", lambda letters: letters >= before) == before
+    assert lab.run("hall/clerk/file").result == before + 1
+
+
+def test_cast_outlasts_its_senders_timeout_in_a_bounded_mailbox(lab):
+    before = lab.run("hall/clerk/file").result
+    work = lab.run("hall/clerk/work", wait="committed")
+    message = lab.command(lab.run("hall/sender/tell").result)
+    queued = [lab.run("hall/clerk/file", wait="committed") for _ in range(30)]
+    with pytest.raises(labkeeper.Rejected, match="LAB3023"):
+        lab.run("hall/clerk/file", wait="committed")
+    until(lambda: (lab.now() - message.steps["committed"]).total_seconds() > 3, "the sender's timeout has passed")
+    work.cancel()
+    assert [each.wait(60).result for each in (message, *queued)] == list(range(before + 1, before + 32))
+    assert not any(each.replayed for each in queued)
+
+
+def test_lost_cast_raises_an_alarm(lab):
+    work = lab.run("hall/clerk/work", wait="committed")
+    expiring = lab.run("hall/clerk/file", wait="committed", expires=2)
+    until(lambda: (lab.now() - expiring.steps["committed"]).total_seconds() > 2, "it has expired")
+    work.cancel()
+    lost = alarm(lab, "system/message-lost/clerk")
+    assert expiring.id in lost.text and "deadline" in lost.text
+    lost.acknowledge()
+    lab.run("hall/clerk/fail", "refuse", wait="committed")
+    assert "out of stamps" in alarm(lab, "system/message-lost/clerk").text
+
+
+def test_cycle_of_calls_is_named_and_a_chain_is_not(lab):
+    assert lab.run("hall/left/forward", arguments={"route": ["right"]}).result == "arrived"
+    for route, cycle in ((["right", "left"], "right -> hall/left/forward -> hall/right/forward"), (["left"], "left -> hall/left/forward")):
+        with pytest.raises(labkeeper.OutcomeUnknown, match=f"will not be repeated; deadlock: {cycle}"):
+            lab.run("hall/left/forward", arguments={"route": route})
+    assert lab.run("hall/right/forward", arguments={"route": ["left"]}).result == "arrived"
+
+
+def test_timers_expire_repeat_and_can_be_cancelled(lab):
+    session = lab["hall/session"]
+    session.book("ann", 3600)
+    session.keep()
+    lab.run("hall/session/release", False)  # An expiry that was already in the mailbox.
+    lab.until("hall/session/seconds_used", above=1, timeout=60)
+    assert (lab.measure("hall/session/user"), lab.measure("hall/session/release_due")) == ("ann", 0)
+    session.book("bob", 0.5)
+    good(lab, "hall/session/user", lambda user: user == "")
+
+
+def test_failing_timer_raises_an_alarm_and_stays_due(lab):
+    lab.run("hall/sender/remind_soon")
+    alarm(lab, "hall/sender/timer_failed")
+    assert "remind: " in good(lab, "hall/sender/timer_error", lambda error: "nobody is in" in error)
+    assert lab.measure("hall/sender/remind_due") > 0
+
+
+def test_timer_that_cannot_work_is_refused():
+    with pytest.raises(ValueError, match="less than 1 s"):
+        timer(every="10ms")(lambda self: None)
+    with pytest.raises(TypeError, match="give a period by name"):
+        timer("10s")
+    for base, more in ((Program, {}), (Computed, {"tick_due": 1})):
+        # Python 3.11 wraps an error of `__set_name__`.
+        with pytest.raises((TypeError, RuntimeError)):
+            type("Clock", (base,), {"tick": timer(lambda self: None), **more})
+
+
+def test_twenty_calls_return_1_to_20_and_a_timer_expires_across_a_failover(tmp_path, project):
+    code, env = project
+    with (
+        Site(tmp_path, site_with(code, counter="Counter", session="Session"), env=env) as site,
+        labkeeper.Lab(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/counter/number")
+        good(lab, "hall/session/user")
+        owner = site.owner("hall")
+
+        def take(_):
+            while True:
+                # These outcomes leave the state unchanged.
+                with contextlib.suppress(labkeeper.OutcomeUnknown, labkeeper.DeviceFailed):
+                    number = lab.run(TAKE).result
+                    break
+            if number == 8:
+                lab["hall/session"].book("ann", 2)
+                owner.kill()
+            return number
+
+        with ThreadPoolExecutor(4) as pool:
+            numbers = list(pool.map(take, range(12)))
+            numbers += pool.map(take, range(8))
+        assert sorted(numbers) == list(range(1, 21))
+        released = until(lambda: (user := lab.read("hall/session/user").setpoint).value == "" and user, "the timer has expired")
+        assert (released.revision, good(lab, "hall/counter/number", lambda number: number >= 20)) == (2, 20)
