@@ -153,6 +153,7 @@ system: build ## run the system tests: real nodes, simulated devices, killed pro
 
 IN_PYTHON := env -C python .venv/bin/python
 python-package:
+	@$(STEP) "Python packages" scripts/setup-python.sh
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 
 lint-python: python-package docs-tools

@@ -6,7 +6,9 @@
 import contextlib
 import json
 import os
+import re
 import runpy
+import shlex
 import socket
 import subprocess
 import sys
@@ -18,6 +20,7 @@ from pathlib import Path
 
 import pytest
 from harness import PROGRAM, ROOT, free_port, http, is_listening, until
+from rigging import running
 from test_wheel import copy_checkout, run
 
 import labkeeper
@@ -90,6 +93,35 @@ def test_wheels_lead_to_a_measured_value(wheels, port, tmp_path):
     assert "labkeeper._pytest_site" in run(python, "-c", plugins, **options)
     found = "from labkeeper.testing import _site; assert _site.DEMO.exists(); print(_site.find_program())"
     assert run(python, "-c", found, **options).startswith(str(tmp_path / "empty"))
+    follow_the_tutorial(python, program, port, tmp_path / "tutorial", options["env"])
+
+
+def follow_the_tutorial(python, program, port, folder, env):
+    """Takes the file and the commands from the page, and changes only their ports."""
+    bath_port = free_port()
+    page = (ROOT / "docs/start/first-instrument.md").read_text().replace("9999", str(bath_port))
+    driver, script, more_methods = re.findall(r"(?s)```python3?\n(.*?)```", page)
+    lewis, dev = (shlex.split(re.search(rf"(?m)^{start} (.*)", page)[1]) for start in ("lewis", r"\$ labkeeper"))
+    folder.mkdir()
+    (folder / "bath.py").write_text(driver)
+    options, output = {"cwd": folder, "env": env}, folder.with_name("dev.log")
+
+    with running(ROOT / "tests/.venv/bin/python", "-m", "lewis", *lewis, stderr=subprocess.DEVNULL), output.open("w") as log:
+        until(lambda: is_listening(bath_port), "lewis listens")
+        with running(program, *dev, "--port", port, stdout=log, stderr=log, **options) as process:
+            until(lambda: process.poll() is not None or "temperature = 24 degC" in output.read_text(), "the first value is printed")
+            assert (plot := re.search(r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text())), output.read_text()
+            assert plot[2] in page and b"<script" in http(int(plot[1]), "GET", plot[2])[1]
+            until(lambda: ",24,good" in run(program, "history", plot[3], "--csv", **options), "the plot's tag is recorded")
+            assert run(python, "-c", script, **options) == "bench/bath/temperature = 24 degC\n"
+            (folder / "bath.py").write_text(f"{driver}\n{more_methods}")
+            until(lambda: "circulating = " in output.read_text(), "the saved file is loaded")
+            run(program, "set", "bench/bath/circulating", "true", "--wait", "verified", "--timeout", "30s", **options)
+            process.terminate()
+            assert process.wait() == 0, output.read_text()
+        with socket.create_connection(("127.0.0.1", bath_port)) as bath:
+            bath.sendall(b"IN_MODE_05\r")
+            assert bath.makefile().readline() == "0\n"
 
 
 def test_extra_pins_the_version_of_the_package():

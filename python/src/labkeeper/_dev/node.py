@@ -48,7 +48,7 @@ def cli_at(program: str, port: int) -> Cli:
     return Cli([program, f"--endpoint=127.0.0.1:{port}", f"--timeout={START_S}s"])
 
 
-ef _web_ui(port: int) -> str:
+def web_ui(port: int) -> str:
     return f"http://127.0.0.1:{port + HTTP_OFFSET}"
 
 

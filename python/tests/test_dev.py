@@ -1,0 +1,250 @@
+"""`labkeeper dev`, judged at the instruments: reloads, errors, a second command, the stop, a restart, and the move to a site."""
+
+import contextlib
+import os
+import random
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tomllib
+
+import pytest
+from conftest import LONG_LEASE
+from harness import PROGRAM, Site, free_port, until
+from rigging import good, running, serving
+
+import labkeeper
+from labkeeper._dev.__main__ import split_by_file
+from labkeeper._dev.folder import Folder
+from labkeeper._dev.watch import Watch
+from labkeeper._dev_port import find_port
+from labkeeper.driver import Twin
+from labkeeper.driver._code import Code
+from labkeeper.driver._port import ConfigError
+from labkeeper.driver._script import create_state_dir, open_code
+
+OVEN = """\
+from labkeeper.driver import Driver, tag
+from scaling import FACTOR
+
+class Oven(Driver):
+    def open(self): self.link.ask("OPEN")
+    def close(self): self.link.ask("CLOSE")
+
+    @tag(poll="100ms")
+    def reading(self) -> float: return FACTOR
+
+    @tag(limits=(0, 80), safe=0)
+    def power(self) -> float: return float(self.link.ask("POWER?"))
+
+    @power.write
+    def write_power(self, value): self.link.ask(f"POWER {value}")
+"""
+SOAK = """\
+from labkeeper.program import Program
+
+class Soak(Program):
+    def run(self, lab):
+        try:
+            self.once("heat", lab.set, "bench/oven/power", 40)
+            self.sleep("1h")
+        finally:
+            self.once("cool", lab.set, "bench/oven/power", 5)
+"""
+
+
+class Instrument(Twin):
+    def __init__(self):
+        self.power, self.commands = b"0", []
+
+    def answer(self, sent):
+        words = sent.split()
+        if words != [b"POWER?"]:
+            self.commands.append(sent.decode().strip())
+        if words[0] == b"POWER":
+            self.power = words[1]
+        return self.power + b"\n"
+
+
+class Terminal:
+    """Runs commands in the user's directory."""
+
+    def __init__(self, folder):
+        self.folder, self._log, self._seen = folder, folder.parent / "output", 0
+        self.env = os.environ | {"LABKEEPER_PYTHON": sys.executable, "PYTHONPATH": str(folder.parent / "libraries")}
+        (folder.parent / "libraries").mkdir()
+
+    def run(self, *arguments, status=0):
+        result = subprocess.run([PROGRAM, *map(str, arguments)], cwd=self.folder, env=self.env, capture_output=True, text=True)
+        assert result.returncode == status, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    @contextlib.contextmanager
+    def dev(self, *arguments):
+        self._seen = 0
+        with self._log.open("w") as log:
+            options = {"cwd": self.folder, "env": self.env, "stdout": log, "stderr": log, "process_group": 0}
+            with running(PROGRAM, "dev", *arguments, **options) as self.process:
+                try:
+                    yield self.process
+                finally:
+                    print(self._log.read_text())
+
+    def expect(self, pattern):
+        """Waits for output after the previous match."""
+
+        def search():
+            has_exited = self.process.poll() is not None
+            found = re.compile(pattern, re.DOTALL).search(self._log.read_text(), self._seen)
+            assert found or not has_exited
+            return found
+
+        self._seen = until(search, f"it prints {pattern}").end()
+
+    def save(self, name, text):
+        """Saves like an editor that renames a new file over the old one."""
+        (self.folder / f".{name}.tmp").write_text(text)
+        (self.folder / f".{name}.tmp").replace(self.folder / name)
+
+
+@pytest.fixture
+def terminal(tmp_path, monkeypatch):
+    (folder := tmp_path / "work").mkdir()
+    monkeypatch.chdir(folder)
+    for name, text in {"oven.py": OVEN, "scaling.py": "FACTOR = 1", "soak.py": SOAK}.items():
+        (folder / name).write_text(text)
+    return Terminal(folder)
+
+
+@pytest.mark.timeout(400)
+def test_a_day_at_the_bench(terminal):
+    (terminal.folder / "lamp.py").write_text(OVEN.replace("from scaling import FACTOR", "FACTOR = 7").replace(", safe=0", ""))
+    with serving(Instrument) as oven, serving(Instrument) as lamp, socket.create_server(("127.0.0.1", taken := free_port())):
+        with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", taken) as dev:
+            terminal.expect(r"is in use.*live plot: http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power\n.*Ctrl-C")
+            lab = labkeeper.connect(timeout=60)
+            assert good(lab, "bench/oven/reading") == 1
+            assert "another `labkeeper dev` runs" in terminal.run("dev", "lamp.py", "--link", f"tcp://{lamp.address}", "--timeout", "20s")
+            assert good(lab, "bench/lamp/reading") == 7
+            assert "bench/lamp/reading" in terminal.run("get")
+            lab.set("bench/lamp/power", 3, wait="verified")
+
+            terminal.save("oven.py", OVEN + "    def (:\n")
+            terminal.expect(f'previous version keeps running:\n  File "{terminal.folder}/oven.py", line 16\n.*SyntaxError')
+            terminal.save("oven.py", OVEN.replace("(0, 80)", "(80, 0)"))
+            terminal.expect("previous version keeps running:.*limits")
+            edited = "import vendor\n" + OVEN.replace("80", "50").replace("def reading", "def value")
+            terminal.save("oven.py", edited)
+            terminal.expect("No module named 'vendor'.*pip install")
+            assert lab.measure("bench/oven/reading") == 1 and oven.twin.commands == ["OPEN"]
+            (terminal.folder.parent / "libraries/vendor.py").touch()
+            terminal.expect(r'reading is removed; if you have renamed it, was=\["bench/oven/reading"\]')
+            assert good(lab, "bench/oven/value") == 1 and oven.twin.commands == ["OPEN", "CLOSE", "OPEN"]
+            assert lab.set("bench/oven/power", 70, check=False).error.code == "LAB3005"
+
+            good(lab, "bench/soak/state")
+            lab.set("bench/soak/running", True)
+            until(lambda: oven.twin.power == b"40.0", "the program heats")
+            terminal.save("soak.py", SOAK.replace("40", "41"))
+            terminal.expect("soak.py will be loaded after the run")
+            os.killpg(dev.pid, signal.SIGINT)
+            assert dev.wait() == 0
+            terminal.expect("bench/lamp/power has no safe value, and stays at 3")
+        assert oven.twin.commands[3:] == ["POWER 40.0", "POWER 5.0", "POWER 0.0", "CLOSE"]
+        assert lamp.twin.commands == ["OPEN", "POWER 3.0", "CLOSE"]
+        assert find_port() is None
+
+        terminal.run("dev", "--remove", "lamp")
+        terminal.save("scaling.py", "FACTOR = 1 / 0")
+        with terminal.dev("oven.py", "--port", free_port()) as dev:
+            terminal.expect("previous version keeps running:.*scaling.py.*ZeroDivisionError.*Ctrl-C")
+            lab = labkeeper.connect(timeout=60)
+            assert good(lab, "bench/oven/value") == 1
+            assert re.search(r",7(\.0)?,good", terminal.run("history", "bench/lamp/reading", "--csv"))
+            terminal.save("scaling.py", "FACTOR = 2")
+            good(lab, "bench/oven/value", lambda value: value == 2)
+            assert "name your site with --endpoint" in terminal.run("driver", "deploy", "oven.py", status=2)
+        assert len(lamp.twin.commands) == 3
+
+
+@pytest.mark.timeout(300)
+def test_file_moves_to_a_new_site_and_a_narrowed_limit_follows(terminal, tmp_path):
+    terminal.env["LABKEEPER_DRIVERS"] = str(tmp_path / "drivers")
+    with serving(Instrument) as oven, Site(tmp_path / "site", "", nodes=1, node_toml=LONG_LEASE, env=terminal.env) as site:
+        link, folder = f"tcp://{oven.address}", Folder(terminal.folder)
+        deploy = ["driver", "deploy", "oven.py", "--endpoint", site.endpoints, "--timeout", "30s"]
+        create_state_dir(folder.root)
+        folder.device_list.write_text(f'{{"oven": {{"path": "oven.py", "link": "{link}"}}}}')
+        folder.publish_port(1)
+        assert "`labkeeper dev` controls this instrument" in terminal.run(*deploy, "--link", link, status=2)
+        (folder.path / "port").unlink()
+        assert "will not start oven again" in terminal.run(*deploy, "--link", link)
+        assert folder.devices() == {}
+        lab = labkeeper.connect(site.endpoints, timeout=60)
+        assert good(lab, "bench/oven/reading") == 1
+        terminal.save("oven.py", OVEN.replace("(0, 80)", "(-5, 50)").replace("def reading", "def value"))
+        assert "power.limits changes from" in terminal.run(*deploy)
+        good(lab, "bench/oven/value")
+        assert {tag: reading.limits for tag, reading in lab.read_all("**").items()} == {
+            "bench/oven/power": (-5, 50),
+            "bench/oven/value": None,
+        }
+
+
+def test_mistakes_in_the_command_line_are_named(terminal):
+    for name in ("my-oven.py", "time.py"):
+        (terminal.folder / name).touch()
+    for arguments, expected in [
+        ([], "no devices yet"),
+        (["ofen.py"], "ofen.py does not exist"),
+        (["my-oven.py"], "like oven_2.py"),
+        (["time.py"], "would hide the module time"),
+        (["--link", "own"], "name the driver's file"),
+        (["oven.py", "--remove", "ofen"], "there is no device ofen"),
+    ]:
+        [line] = terminal.run("dev", *arguments, status=2).splitlines()
+        assert expected in line
+    assert not (terminal.folder / ".labkeeper").exists()
+
+
+def test_options_belong_to_the_file_before_them():
+    options = [["--link", "own"], ["--link=own"], ["--set", "file=x.py"], ["--leave-outputs"], ["--remove", "oven"]]
+    for seed in range(100):
+        rng = random.Random(seed)
+        groups = [[f"{name}.py", *(word for option in rng.sample(options, rng.randrange(4)) for word in option)] for name in "abc"]
+        groups[0][:0] = rng.choice(options)
+        assert split_by_file([word for group in groups for word in group]) == groups, seed
+
+
+def test_file_that_is_missing_or_half_written_for_a_moment_is_loaded_once(terminal):
+    file = terminal.folder / "oven.py"
+    watch = Watch(file)
+    terminal.save("soak.py", "")
+    assert not watch.has_changed() and not watch.has_changed()
+    file.rename("oven.py~")
+    assert not watch.has_changed()
+    file.write_text(OVEN[:20])
+    assert not watch.has_changed()
+    file.write_text(OVEN)
+    assert not watch.has_changed() and watch.has_changed()
+
+
+def test_single_file_becomes_a_project_with_its_imports_and_data(terminal):
+    (terminal.folder / "tables").mkdir()
+    files = {"tables/__init__.py": "import h11", "tables/k.bin": "", "scaling.py": "import tables, os", "gain[1].csv": ""}
+    for name, text in files.items():
+        (terminal.folder / name).write_text(text)
+    (file := terminal.folder / "oven.py").write_text(f"{OVEN}GAIN = 'gain[1].csv'\n")
+    assert "gain[1].csv is not copied" in open_code(file).unlisted_data()
+    project = Code(open_code(file).write_project())
+    assert [line.partition("==")[0] for line in project.dependencies] == ["h11"]
+    assert project.files() == ["oven.py", "pyproject.toml", "requirements.txt", "scaling.py", "tables/__init__.py", "tables/k.bin"]
+    file.write_text(f'# /// script\n# dependencies = ["vendor"]\n#\n# tool.labkeeper.data = ["*.csv"]\n# ///\n{OVEN}', newline="\r\n")
+    project = Code(open_code(file).write_project())
+    assert project.dependencies == ["vendor"] and "gain[1].csv" in project.files()
+    assert tomllib.loads((project.folder / "pyproject.toml").read_text())["project"]["name"] == "oven"
+    file.write_text("# /// script\n# dependencies = [\n# ///\n")
+    with pytest.raises(ConfigError, match="is not TOML"):
+        open_code(file)
