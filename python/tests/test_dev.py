@@ -165,6 +165,8 @@ def test_a_day_at_the_bench(terminal):
             assert re.search(r",7(\.0)?,good", terminal.run("history", "bench/lamp/reading", "--csv"))
             terminal.save("scaling.py", "FACTOR = 2")
             good(lab, "bench/oven/value", lambda value: value == 2)
+            terminal.save("oven.py", edited.replace('self.link.ask("OPEN")', "typo"))
+            terminal.expect(f'a driver has failed: NameError.*File "{terminal.folder}/oven.py", line 6, in open')
             assert "name your site with --endpoint" in terminal.run("driver", "deploy", "oven.py", status=2)
         assert len(lamp.twin.commands) == 3
 

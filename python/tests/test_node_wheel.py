@@ -110,7 +110,8 @@ def follow_the_tutorial(python, program, port, folder, env):
         until(lambda: is_listening(bath_port), "lewis listens")
         with running(program, *dev, "--port", port, stdout=log, stderr=log, **options) as process:
             until(lambda: process.poll() is not None or "temperature = 24 degC" in output.read_text(), "the first value is printed")
-            assert (plot := re.search(r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text())), output.read_text()
+            plot = re.search(r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text())
+            assert plot, output.read_text()
             assert plot[2] in page and b"<script" in http(int(plot[1]), "GET", plot[2])[1]
             until(lambda: ",24,good" in run(program, "history", plot[3], "--csv", **options), "the plot's tag is recorded")
             assert run(python, "-c", script, **options) == "bench/bath/temperature = 24 degC\n"

@@ -10,6 +10,7 @@ import contextlib
 import hashlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -68,7 +69,8 @@ class Loader:
         try:
             self._cli.query("site", "apply", self._site_file, f"--base-version={version}", f"--reason={reason}")
         except _deploy.DeployFailed as error:
-            raise ConfigError(str(error).partition("\n")[2]) from None
+            # The position in the generated file would mislead. The message also names the key.
+            raise ConfigError(re.sub(rf"{re.escape(str(self._site_file))}[:\d]* ", "", str(error).partition("\n")[2])) from None
 
     def load(self, name: str, device: Device) -> Loaded:
         version, text, devices = self._fetch()

@@ -9,9 +9,13 @@ import re
 import sys
 import time
 from collections.abc import Iterable
+from datetime import datetime
 from pathlib import Path
 
 from ..types import Reading
+
+# Tags pass through these qualities at each reload.
+_NO_PROBLEM = ("bad:not_yet_read", "uncertain:stale")
 
 
 def say(text: str) -> None:
@@ -20,25 +24,35 @@ def say(text: str) -> None:
         os.write(sys.stdout.fileno(), f"{time.strftime('%H:%M:%S')} {text.rstrip()}\n".encode(errors="replace"))
 
 
-def show_log_line(drivers: Path, line: str) -> None:
-    """Prints a line of the node's log if it concerns a driver's author."""
-    try:
-        entry = dict(json.loads(line))
-    except (ValueError, TypeError):
-        return
-    if entry.get("message") == "driver output":
-        say(_with_source_paths(drivers, f"| {entry.get('line')}"))
+class Log:
+    """Prints the lines of the node's log that concern a driver's author."""
 
+    def __init__(self, drivers: Path) -> None:
+        self._drivers = drivers
+        self._last_failures: dict[str, str] = {}
 
-def _with_source_paths(drivers: Path, text: str) -> str:
-    """Replaces the directory of each copy with the directory that the user edits."""
+    def show(self, line: str) -> None:
+        try:
+            entry = dict(json.loads(line))
+        except (ValueError, TypeError):
+            return
+        message, task = str(entry.get("message")), str(entry.get("actor"))
+        if message == "driver output":
+            say(self._with_source_paths(f"| {entry.get('line')}"))
+        # A driver that crashes is restarted, and usually crashes in the same way again.
+        elif message.startswith("failed: ") and "/segments/" in task and self._last_failures.get(task) != message:
+            self._last_failures[task] = message
+            say(self._with_source_paths(f"a driver has {message}"))
 
-    def source(found: re.Match[str]) -> str:
-        with contextlib.suppress(OSError):
-            return os.fsdecode((drivers / found[1] / "source").read_bytes())
-        return found[0]
+    def _with_source_paths(self, text: str) -> str:
+        """Replaces the directory of each copy with the directory that the user edits."""
 
-    return re.sub(rf"{re.escape(str(drivers))}/(\w+)/code", source, text)
+        def source(found: re.Match[str]) -> str:
+            with contextlib.suppress(OSError):
+                return os.fsdecode((self._drivers / found[1] / "source").read_bytes())
+            return found[0]
+
+        return re.sub(rf"{re.escape(str(self._drivers))}/(\w+)/code", source, text)
 
 
 class Values:
@@ -46,19 +60,24 @@ class Values:
 
     def __init__(self) -> None:
         self._problems: dict[str, str] = {}
+        self._awaited: dict[str, datetime] = {}
 
-    def forget(self, device: str) -> None:
-        self._problems = {tag: problem for tag, problem in self._problems.items() if not tag.startswith(f"{device}/")}
+    def await_first(self, tags: Iterable[str], after: datetime) -> None:
+        """Asks for a line with the first good value of each tag after this time."""
+        self._awaited |= dict.fromkeys(tags, after)
 
     def changes(self, readings: Iterable[Reading]) -> list[str]:
-        lines, failing = [], dict[str, list[str]]()
+        lines, tags_by_news = [], dict[str, list[str]]()
         for reading in readings:
-            problem = "" if reading.is_good else f"{reading.quality}: {reading.why}".rstrip(": ")
-            if reading.access == "write" or self._problems.get(reading.tag) == problem:
+            if reading.access == "write" or reading.quality in _NO_PROBLEM:
                 continue
-            self._problems[reading.tag] = problem
-            if problem:
-                failing.setdefault(problem, []).append(reading.tag)
-            else:
+            problem = "" if reading.is_good else f"{reading.quality}: {reading.why}".rstrip(": ")
+            if reading.is_good and reading.tag in self._awaited:
+                if not reading.time or reading.time < self._awaited[reading.tag]:
+                    continue
+                del self._awaited[reading.tag]
                 lines.append(str(reading))
-        return lines + [f"{', '.join(tags)}: {problem}" for problem, tags in failing.items()]
+            elif problem != self._problems.get(reading.tag, ""):
+                tags_by_news.setdefault(problem or "good again", []).append(reading.tag)
+            self._problems[reading.tag] = problem
+        return lines + [f"{', '.join(tags)}: {news}" for news, tags in tags_by_news.items()]

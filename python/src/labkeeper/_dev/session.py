@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from functools import partial
+from datetime import UTC, datetime
 from typing import NoReturn
 
 from .._sync import Lab
@@ -26,8 +26,8 @@ from .watch import Watch
 POLL_S = 0.2
 # The values are fetched at every fifth poll. A flapping tag then prints at most one line a second.
 POLLS_PER_REPORT = 5
-# More traces do not fit into the first plot.
-PLOTTED_MAX = 6
+# The most tags of a device in its first plot and its first printed values. More would make both hard to read.
+SHOWN_MAX = 6
 # The longest wait for an instrument at the shutdown. It equals the time that `open()` has by default.
 COMMAND_S = 10
 
@@ -38,23 +38,25 @@ def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> N
         say(note)
     numbers = [name for name, keys in loaded.tags.items() if keys["type"] in ("f64", "i64") and keys.get("access") != "w"]
     if with_plot and numbers:
-        traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:PLOTTED_MAX])
+        traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:SHOWN_MAX])
         say(f"live plot: {web_ui(port)}/trends?of={traces}")
 
 
-def change_devices(folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]) -> None:
+def change_devices(folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]) -> list[Loaded]:
     """Applies the command line. The list of devices gets each change only after it has succeeded."""
     for name in removed:
         loader.remove(name)
         folder.save({other: device for other, device in folder.devices().items() if other != name})
         say(f"{name} is removed; its history stays")
+    results = []
     for name, device in named.items():
         try:
-            loaded = loader.load(name, device)
+            results.append(loaded := loader.load(name, device))
         except ConfigError as error:
             raise ConfigError(f"{device.path} was not loaded:\n{error}") from None
         folder.save(folder.devices() | {name: device})
         announce(loaded, device, port, with_plot=True)
+    return results
 
 
 class Session:
@@ -63,7 +65,7 @@ class Session:
         write_current_python(folder.python)
         for marker in folder.drivers.glob("*/enabled"):
             marker.unlink()
-        self._node = Node(program, folder, port, partial(report.show_log_line, folder.drivers))
+        self._node = Node(program, folder, port, report.Log(folder.drivers).show)
         self._loader, self._lab = Loader(folder, self._node.cli), Lab(f"127.0.0.1:{port}", timeout=COMMAND_S)
         self._watches: dict[str, tuple[Device, Watch]] = {}
         self._errors: dict[str, str] = {}
@@ -78,7 +80,8 @@ class Session:
         # A device with new options has no previous version to fall back on, so its error ends the command.
         changed = {name: device for name, device in named.items() if listed.get(name) != device}
         self._watches = {name: (device, Watch(self._folder.root / device.path)) for name, device in changed.items()}
-        change_devices(self._folder, self._loader, self._port, changed, [*removed, *self._loader.unlisted(listed)])
+        for loaded in change_devices(self._folder, self._loader, self._port, changed, [*removed, *self._loader.unlisted(listed)]):
+            self._await_values(loaded)
         for name, device in self._folder.devices().items():
             if name not in changed:
                 self._reload(name, device, is_first=True)
@@ -125,8 +128,11 @@ class Session:
         else:
             if self._errors.pop(name, None) or loaded.is_changed or is_first:
                 announce(loaded, device, self._port, with_plot=is_first)
-            if loaded.is_changed:
-                self._values.forget(loaded.path)
+                self._await_values(loaded)
+
+    def _await_values(self, loaded: Loaded) -> None:
+        if loaded.link:
+            self._values.await_first([f"{loaded.path}/{tag}" for tag in loaded.tags][:SHOWN_MAX], datetime.now(UTC))
 
     def _report_values(self) -> None:
         readings = self._lab.read_all("**")
