@@ -33,6 +33,7 @@ const FILES: &[&str] = &[
     "recovery",
     "run",
     "run_record",
+    "run_data",
     "record",
     "record_access",
     "record_alarm",

@@ -25,7 +25,7 @@ use labkeeper_field::peers::Peers;
 use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_field::segment::probes::ProbeContext;
 use labkeeper_field::telemetry::latest::LatestSamples;
-use labkeeper_field::telemetry::{file_sync, history_sync, relay};
+use labkeeper_field::telemetry::{file_sync, history_sync, relay, run_upkeep};
 use labkeeper_history::placement::{KeptHistory, Placement};
 use labkeeper_host::StartError;
 use labkeeper_keys::{ConnectionLimit, Port};
@@ -286,7 +286,7 @@ impl NodeContext {
         Ok(labkeeper_recorder::run(self.history.recorder().clone(), config, ctx.token()).await?)
     }
 
-    /// Fetches the history that the other nodes have recorded.
+    /// Fetches the history that the other nodes have recorded, and maintains the files of runs.
     pub(crate) async fn fetcher(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
         let fetch = async {
@@ -296,7 +296,8 @@ impl NodeContext {
             let records = history_sync::run(cluster.clone(), me, recorder.clone(), self.peers.clone());
             let HistoryConfig { segments, copies, .. } = self.config.history;
             let placement = history_copies::run(&self.cluster, me, self.history.recorder(), &self.peers, segments, copies);
-            tokio::join!(placement, records, file_sync::run(cluster, me, recorder));
+            let runs = run_upkeep::run(self.services(ctx.token()).run_files());
+            tokio::join!(placement, records, runs, file_sync::run(cluster, me, recorder));
         };
         ctx.token().run_until_cancelled(fetch).await;
         Ok(())

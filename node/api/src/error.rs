@@ -54,6 +54,9 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         }
         E::BrowserEditingOff => (Code::FailedPrecondition, 409),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
+        E::RunDataUnavailable => (Code::Unavailable, 503),
+        E::RunDataRefused => (Code::FailedPrecondition, 409),
+        E::RunDiskFull => (Code::ResourceExhausted, 507),
         E::TooLarge => (Code::ResourceExhausted, 413),
         E::UnknownDocument => (Code::NotFound, 404),
         E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {

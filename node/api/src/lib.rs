@@ -44,6 +44,7 @@ pub mod recovery;
 mod replace;
 pub mod request;
 pub mod run_records;
+pub mod run_data;
 pub mod runs;
 pub mod services;
 pub mod set_and_measure;

@@ -7,6 +7,7 @@ use crate::history::History;
 use crate::status::StatusSource;
 use crate::stillness::Stillness;
 use crate::tags::Tags;
+use labkeeper_field::telemetry::run_files::RunFiles;
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,14 @@ pub struct Services {
     pub stillness: Stillness,
     /// Ends long-lived streams at shutdown.
     pub stop: CancellationToken,
+}
+
+impl Services {
+    /// Returns the access to the files of runs.
+    #[must_use]
+    pub fn run_files(&self) -> RunFiles {
+        RunFiles { cluster: self.tags.cluster.clone(), recorder: self.history.recorder().clone(), peers: self.tags.peers.clone() }
+    }
 }
 
 // A handler takes all services, or one of these parts.

@@ -16,6 +16,7 @@ use crate::rpc::{Needs, Rpc, between_nodes, stream, unary};
 use labkeeper_api::auth::AccessRequirement;
 use labkeeper_api::documents::{self, screens};
 use labkeeper_api::presets::{self, capture, compare, restores};
+use labkeeper_api::run_data::{download, read, write};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
     access, alarms, arrays, audit, cluster, commands, control, device, drain, explore, interlocks, keys, logbook, measure, metrics,
@@ -155,6 +156,13 @@ pub(crate) fn row(call: Call) -> Rpc {
         ResumeWork        => unary(OPERATE, outage::resume).post("/api/v1/outage/resume", body),
         EndWork           => unary(OPERATE, outage::end)   .post("/api/v1/outage/end", body),
 
+        // The rows and documents of runs
+        AppendRunRows  => unary(OPERATE, write::append)      .post("/api/v1/runs/rows", large_body).large(),
+        ReadRunRows    => unary(VIEW,    read::rows)         .get("/api/v1/runs/rows", query),
+        DownloadRun    => stream(VIEW,   download::start)    .custom_get("/api/v1/runs/download", http::run_data::get),
+        PutRunDocument => unary(OPERATE, write::put_document).post("/api/v1/runs/document", large_body).large(),
+        GetRunDocument => unary(VIEW,    read::document)     .get("/api/v1/runs/document", query),
+
         // The site configuration and its devices
         GetSite     => unary(VIEW,           site::get)    .custom_get("/api/v1/site", http::site::get),
         PlanSite    => unary(VIEW,           site::plan)   .post("/api/v1/site/plan", site_body).large(),
@@ -221,6 +229,7 @@ pub(crate) fn row(call: Call) -> Rpc {
         // `RaftService`, which `labkeeper-raft` serves, and `PeerService` (grpc/peer.rs)
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot
         | Propose | ReadIndex | Admit | FetchKeys | Promote | Remove | TransferTo | PrepareLevel | RaiseLevelTo | Compare | CompareSites
-        | GetNodeState | WatchOwned | ReadOwned | PullHistory | CompareHistory | PullHistoryFile | PullAudit => between_nodes(),
+        | GetNodeState | WatchOwned | ReadOwned | PullHistory | CompareHistory | PullHistoryFile | PullAudit
+        | ListRunFiles | PullRunFile | CopyRunFile => between_nodes(),
     }
 }

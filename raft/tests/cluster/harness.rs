@@ -455,6 +455,18 @@ impl PeerService for TestPeerService {
         self.0.serve_pull_audit(request.into_inner()).await.map(Response::new)
     }
 
+    async fn list_run_files(&self, _: Request<v1::ListRunFilesRequest>) -> Result<Response<v1::ListRunFilesResponse>, Status> {
+        Err(Status::unimplemented("these nodes have no runs"))
+    }
+
+    async fn pull_run_file(&self, _: Request<v1::PullRunFileRequest>) -> Result<Response<v1::PullRunFileResponse>, Status> {
+        Err(Status::unimplemented("these nodes have no runs"))
+    }
+
+    async fn copy_run_file(&self, _: Request<v1::CopyRunFileRequest>) -> Result<Response<v1::CopyRunFileResponse>, Status> {
+        Err(Status::unimplemented("these nodes have no runs"))
+    }
+
     async fn pull_history(&self, _: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
         Err(status(&ClusterError::Remote { code: ErrorCode::BadRequest, message: "no devices here".into() }))
     }

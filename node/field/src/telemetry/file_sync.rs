@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 /// How often nodes compare their files. Data that is recorded in between is replicated by `history_sync`.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
+pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
 /// The first retry delay after a failure. It doubles with each further failure, because an unreachable node may be offline for days, and a
 /// damaged file stays damaged.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ const DAYS_PER_REQUEST: i64 = 31;
 /// The timeout of one request. It allows for one piece over the slowest link, or for reading the file footers of a month.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause between two pieces, which leaves the link free for heartbeats and samples.
-const PIECE_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const PIECE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Fetches missing files from all other nodes, forever.
 pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {

@@ -32,6 +32,8 @@ pub mod readings;
 pub mod relay;
 mod relay_encoding;
 mod relay_rounds;
+pub mod run_files;
+pub mod run_upkeep;
 pub mod setpoint_loss;
 pub mod sink;
 pub mod subscription;

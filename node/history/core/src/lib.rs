@@ -38,6 +38,7 @@ pub mod record;
 mod renamed;
 pub mod restore;
 pub mod rows;
+pub mod runs;
 pub mod series;
 pub mod setpoints;
 pub mod silence;

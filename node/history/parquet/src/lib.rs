@@ -17,6 +17,8 @@
 //!
 //! The footer's `labkeeper` entry lists the rows of each tag and the chunks that they came from. Pages of times and values end at tag
 //! boundaries, so a reader can skip the preceding tags without decompressing them.
+//!
+//! The rows of runs have a format of their own, which `run_rows.rs` describes.
 
 mod contents;
 mod export;
@@ -25,6 +27,7 @@ mod origins;
 mod read;
 mod rle_column;
 mod rollups;
+mod run_rows;
 mod scanner;
 mod write;
 
@@ -32,6 +35,7 @@ pub use export::ExportWriter;
 pub use merge::merge;
 pub use read::HistoryFile;
 pub use rollups::{build_hourly_rollups, write_hourly_rollups};
+pub use run_rows::{RunReader, RunWriter, write_run_rows};
 pub use scanner::TagScanner;
 pub use write::write_chunk;
 

@@ -1,4 +1,4 @@
-//! Copies the finished history files into a backup directory.
+//! Copies the finished history files and the files of runs into a backup directory.
 //!
 //! A copy is named after the chunks in it, because the number of a source file is reused after the history directory was lost. A copy is
 //! removed only when a verified newer copy contains all of its chunks, as happens when the files of a day are merged.
@@ -45,7 +45,7 @@ impl Recorder {
                     .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", file.name)))?;
             }
         }
-        Ok(true)
+        self.runs().map_or(Ok(true), |runs| runs.copy_files(&dir.join("runs"), should_pause))
     }
 }
 

@@ -6,6 +6,7 @@
 //!     journal/       records, in arrival order
 //!     samples/       Parquet files of samples
 //!     hours/         Parquet files of hourly rollups, kept for years
+//!     runs/          the rows and documents of runs
 //! ```
 
 use labkeeper_disk::{Directory, files};

@@ -6,6 +6,7 @@ use crate::input::{Recording, StreamBuffer};
 use crate::journal::{self, JournalFiles};
 use crate::missing::MissingData;
 use crate::overload::LatestLosses;
+use crate::runs::RunStore;
 use crate::setpoints::SetpointCursors;
 use crate::stall::StallDetector;
 use bytes::{Bytes, BytesMut};
@@ -60,6 +61,8 @@ pub struct Recorder {
     pub(crate) fetched: Mutex<Segments>,
     /// The segments that this process has recorded.
     pub(crate) recorded: Mutex<Segments>,
+    /// The files of runs, once their folder is open.
+    pub(crate) runs: OnceLock<Arc<RunStore>>,
     total_buffered: Arc<AtomicUsize>,
 }
 
@@ -70,6 +73,12 @@ pub(crate) struct ReplicatedRecords {
 }
 
 impl Recorder {
+    /// Returns the files of runs, or `None` if their folder is not open yet.
+    #[must_use]
+    pub fn runs(&self) -> Option<Arc<RunStore>> {
+        self.runs.get().cloned()
+    }
+
     /// Starts recording a segment that this node controls. `cause` is the human-readable reason why it became the owner. It is shown on the
     /// preceding gap.
     #[must_use]

@@ -4,6 +4,7 @@ use crate::compactor::{Compactor, Retention};
 use crate::folder;
 use crate::recorder::Recorder;
 use crate::retention::RetentionClock;
+use crate::runs::RunStore;
 use crate::stall;
 use crate::writer::JournalWriter;
 use labkeeper_disk::{Directory, Folder};
@@ -66,6 +67,7 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
         }
     };
     let Some((writer, files)) = stop.run_until_cancelled(open).await else { return Ok(()) };
+    let _runs_task = AbortOnDropHandle::new(tokio::spawn(open_runs(recorder.clone(), path.join("runs"))));
     let _compactor_task = AbortOnDropHandle::new(tokio::spawn(run_compactor(recorder.clone(), files, config)));
     let _stall_task = AbortOnDropHandle::new(tokio::spawn(run_stall_detector(recorder.clone())));
     let mut unwritten_age = writer.unwritten_age();
@@ -139,6 +141,20 @@ async fn open(recorder: &Arc<Recorder>, config: &RecorderConfig) -> io::Result<(
     spawn_blocking(open).await.map_err(io::Error::other)?
 }
 
+/// Opens the folder of runs. Listing a large one must not delay the recording of samples.
+async fn open_runs(recorder: Arc<Recorder>, path: PathBuf) {
+    while recorder.runs.get().is_none() {
+        let (folder, first_change) = (path.clone(), clock::host_time().0.unsigned_abs());
+        match spawn_blocking(move || RunStore::open(folder, first_change)).await.map_err(io::Error::other).flatten() {
+            Ok(store) => drop(recorder.runs.set(Arc::new(store))),
+            Err(error) => {
+                tracing::warn!(%error, "the rows of runs cannot be stored: cannot open {}", path.display());
+                sleep(OPEN_RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
 /// Runs the compactor forever. Data that cannot be flushed stays in the journal.
 async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: RecorderConfig) {
     let shared = recorder.clone();
@@ -195,6 +211,6 @@ fn half_of_the_disk(path: &Path) -> u64 {
 }
 
 /// Returns true if the free space cannot be determined, so that the write is attempted.
-fn has_free_space(path: &Path) -> bool {
+pub(crate) fn has_free_space(path: &Path) -> bool {
     rustix::fs::statvfs(path).map_or(true, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN)
 }

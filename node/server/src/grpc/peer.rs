@@ -3,7 +3,7 @@
 use labkeeper_api::error::ApiError;
 use labkeeper_api::keys::arrival;
 use labkeeper_api::services::Services;
-use labkeeper_field::telemetry::{file_sync, history_sync, relay};
+use labkeeper_field::telemetry::{file_sync, history_sync, relay, run_files};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_server::PeerService;
@@ -120,6 +120,18 @@ impl PeerService for Peer {
 
     async fn pull_audit(&self, request: Request<v1::PullAuditRequest>) -> Result<Response<v1::PullAuditResponse>, Status> {
         self.cluster.serve_pull_audit(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_run_files(&self, request: Request<v1::ListRunFilesRequest>) -> Result<Response<v1::ListRunFilesResponse>, Status> {
+        self.run_files().serve_list(request.into_inner()).map(Response::new).map_err(|error| run_files::to_status(&error))
+    }
+
+    async fn pull_run_file(&self, request: Request<v1::PullRunFileRequest>) -> Result<Response<v1::PullRunFileResponse>, Status> {
+        self.run_files().serve_pull(request.into_inner()).await.map(Response::new).map_err(|error| run_files::to_status(&error))
+    }
+
+    async fn copy_run_file(&self, request: Request<v1::CopyRunFileRequest>) -> Result<Response<v1::CopyRunFileResponse>, Status> {
+        self.run_files().serve_copy(request.into_inner()).await.map(Response::new).map_err(|error| run_files::to_status(&error))
     }
 
     async fn pull_history(&self, request: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {

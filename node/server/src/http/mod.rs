@@ -18,6 +18,7 @@ pub(crate) mod queries;
 mod read_only;
 pub(crate) mod request;
 pub(crate) mod route;
+pub(crate) mod run_data;
 pub(crate) mod site;
 mod tag_metrics;
 pub(crate) mod view;

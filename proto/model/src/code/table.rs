@@ -249,6 +249,15 @@ error_codes! {
     RunNotDone = 3074, "run_not_done",
         "The awaited run has failed, or was stopped or cancelled.",
         "Look at the run with `labkeeper runs show`, and check its devices.";
+    RunDataUnavailable = 3085, "run_data_unavailable",
+        "The nodes that respond lack some of the run's data, or cannot store a second copy of it.",
+        "Try again, and start or reconnect the other nodes. If the data is lost on all nodes, restore the backup of the history.";
+    RunDataRefused = 3086, "run_data_refused",
+        "The request does not fit the run or its columns.",
+        "Give each column one unit, type and shape, and record only while the run is in progress.";
+    RunDiskFull = 3087, "run_disk_full",
+        "A disk has no space for the run's data.",
+        "Free space on the disk of the history directory, for example by deleting old runs; no acknowledged row is lost.";
     DocumentConflict = 3090, "document_conflict",
         "The screen or preset was changed after it was loaded or pulled.",
         "Load the current revision, repeat your change on it, and save again.";

@@ -192,6 +192,11 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         EditNote => request!(EditNoteRequest { content: Some(v1::NoteContent { text: long_text(), ..Default::default() }) }),
         PruneLogbook => request!(PruneLogbookRequest { reason: long_text() }),
         TestNoticeRoute => request!(TestNoticeRouteRequest { route: "pager".into(), reason: long_text() }),
+        AppendRunRows => request!(AppendRunRowsRequest { run: 1, columns: vec![v1::RunColumn::default(); 100_000] }),
+        ReadRunRows => request!(ReadRunRowsRequest { run: 1, column: long_text() }).query("run=1"),
+        DownloadRun => request!(DownloadRunRequest { run: 1 }).query("run=1"),
+        PutRunDocument => request!(PutRunDocumentRequest { run: 1, name: "test".into(), json: "[".repeat(1 << 20) }),
+        GetRunDocument => request!(GetRunDocumentRequest { run: 1, name: long_text() }).query("run=1"),
         GetRun => request!(GetRunRequest { device: long_text() }),
         AppendRun => request!(AppendRunRequest { device: "anneal".into(), code: long_text() }),
         ListPrograms => Request::of(&v1::ListProgramsRequest::default()).succeeds(),
@@ -247,7 +252,7 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         // Only nodes may make these calls. A client is refused before its message is read.
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot | Propose | ReadIndex | Promote | Remove | TransferTo
         | PrepareLevel | RaiseLevelTo | Compare | CompareSites | WatchOwned | ReadOwned | PullHistory | CompareHistory
-        | PullHistoryFile | PullAudit => {
+        | PullHistoryFile | PullAudit | ListRunFiles | PullRunFile | CopyRunFile => {
             request!(RaiseLevelRequest { actor: short_text() })
         }
     })
