@@ -52,7 +52,13 @@ impl Run {
         };
         let bytes = self.files.read(&view, &last).await?;
         let (header, position) = self.files.with_store(|_| RunReader::open(bytes).map(|reader| (reader.header, reader.position))).await?;
-        Ok(Overview { view, header, row_count: last.rows().end.max(self.record.rows), attempt: last.attempt().unwrap_or_default(), position })
+        Ok(Overview {
+            view,
+            header,
+            row_count: last.rows().end.max(self.record.rows),
+            attempt: last.attempt().unwrap_or_default(),
+            position,
+        })
     }
 
     /// Returns the first of `rows` with the columns of `header`, and their number. It is not 0 unless `rows` is empty.

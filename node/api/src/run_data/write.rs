@@ -27,7 +27,10 @@ const ROW_MAX: u64 = 1_000_000_000_000_000;
 pub async fn append(services: &Services, mut request: v1::AppendRunRowsRequest) -> Result<v1::AppendRunRowsResponse, ApiError> {
     let run = Run::find_for_writing(services, request.run).await?;
     if request.position.len() > POSITION_BYTES_MAX || request.first_row > ROW_MAX {
-        return Err(ApiError::new(ErrorCode::BadRequest, format!("`position` exceeds {POSITION_BYTES_MAX} bytes, or `first_row` {ROW_MAX}")));
+        return Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!("`position` exceeds {POSITION_BYTES_MAX} bytes, or `first_row` {ROW_MAX}"),
+        ));
     }
     let columns = std::mem::take(&mut request.columns);
     let rows = run_blocking(|| Table::new(columns)).map_err(|problem| run.error(&refusal(problem)))?;

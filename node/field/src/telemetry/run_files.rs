@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-/// The threads that read and write the files of runs. Each may hold a file of up to 32 MiB several times over.
+/// The threads that read and write the files of runs. Each may hold a file of up to 40 MiB several times over.
 static THREADS: ThreadLimit = ThreadLimit::new(8);
 
 /// The timeout of a list or a piece. It is the time after which a silent node counts as unreachable.
@@ -80,7 +80,8 @@ impl RunFiles {
     /// Fails if the store is not open.
     pub async fn view(&self, run: RunKey) -> io::Result<RunView> {
         let request = v1::ListRunFilesRequest { run: run.id, nonce: run.nonce, since: 0 };
-        let lists = futures::future::join_all(self.responding().into_iter().map(|id| async move { (id, self.list(id, request).await) })).await;
+        let lists =
+            futures::future::join_all(self.responding().into_iter().map(|id| async move { (id, self.list(id, request).await) })).await;
         let mut holders: BTreeMap<RunFile, Vec<NodeId>> = self.store()?.files(run).into_iter().map(|file| (file, vec![])).collect();
         for (id, list) in lists {
             for file in list.iter().flat_map(|list| &list.files).filter_map(|name| RunFile::parse(name)) {

@@ -22,7 +22,10 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 /// What the replicated state says about a run that has files.
 enum Listing {
-    Listed { segment: Option<String>, has_ended: bool },
+    Listed {
+        segment: Option<String>,
+        has_ended: bool,
+    },
     Deleted,
     /// Another run has the id, since a restore.
     Taken,
@@ -159,7 +162,8 @@ impl Tidying {
     }
 
     fn apply_retention(&mut self, files: &RunFiles, store: &RunStore) -> io::Result<()> {
-        let (site, records) = files.cluster.read(|machine| (machine.site_id(), (machine.run_records().last_id(), machine.run_records().len())));
+        let (site, records) =
+            files.cluster.read(|machine| (machine.site_id(), (machine.run_records().last_id(), machine.run_records().len())));
         let Some(site) = site.filter(|_| files.cluster.is_recovered() && self.records != Some(records)) else { return Ok(()) };
         let (mut deleted, mut taken) = (vec![], vec![]);
         for run in store.runs() {

@@ -156,9 +156,13 @@ fn parquet_type(element: &str) -> (Physical, Option<LogicalType>) {
 fn field(column: &Column) -> Result<Type> {
     let (physical, logical) = parquet_type(&column.element);
     if !column.array {
-        return Type::primitive_type_builder(&column.name, physical).with_logical_type(logical).with_repetition(Repetition::OPTIONAL).build();
+        return Type::primitive_type_builder(&column.name, physical)
+            .with_logical_type(logical)
+            .with_repetition(Repetition::OPTIONAL)
+            .build();
     }
-    let element = Type::primitive_type_builder("element", physical).with_logical_type(logical).with_repetition(Repetition::REQUIRED).build()?;
+    let element =
+        Type::primitive_type_builder("element", physical).with_logical_type(logical).with_repetition(Repetition::REQUIRED).build()?;
     let list = Type::group_type_builder("list").with_repetition(Repetition::REPEATED).with_fields(vec![Arc::new(element)]).build()?;
     let outer = Type::group_type_builder(&column.name).with_repetition(Repetition::OPTIONAL).with_logical_type(Some(LogicalType::List));
     outer.with_fields(vec![Arc::new(list)]).build()

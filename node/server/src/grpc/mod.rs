@@ -39,6 +39,8 @@ use tower::service_fn;
 const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
 /// Maximum size of a message with a site configuration. One with 100,000 tags has about 20 MB.
 const SITE_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of a message with rows of a run. One row has room for an array of 32 MiB, and for its axis.
+const ROWS_BYTES_MAX: usize = 40 << 20;
 /// Maximum concurrent requests per connection. A script has one or two, and a gateway for a whole lab a few hundred.
 const REQUESTS_PER_CONNECTION_MAX: usize = 1_024;
 /// A dead connection is detected within two of these intervals.
@@ -102,6 +104,7 @@ fn message_bytes_max(call: Call) -> usize {
     match call.path().split(['.', '/']).nth(3) {
         Some("DocumentService" | "ScreenService") => labkeeper_api::documents::REQUEST_BYTES_MAX,
         Some("HistoryService") => labkeeper_api::history::ingest::MESSAGE_BYTES_MAX,
+        _ if call == Call::AppendRunRows => ROWS_BYTES_MAX,
         _ if rpc::policy(call).is_large => SITE_BYTES_MAX,
         _ => MESSAGE_BYTES_DEFAULT,
     }

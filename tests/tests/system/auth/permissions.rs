@@ -89,6 +89,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "AppendRun" => json!({ "device": "pump" }),
         "StartRun" | "SetQueuePaused" => json!({ "program": "pump" }),
         "StopRun" | "EditRun" | "ReportRun" => json!({ "id": 1 }),
+        "AppendRunRows" | "PutRunDocument" => json!({ "run": 1 }),
         "DeleteRuns" => json!({ "ids": [1] }),
         "ResumeWork" | "EndWork" => json!({ "name": "program/pump" }),
         "AddNote" | "EditNote" => json!({ "content": { "text": "refilled", "about": [TAG] } }),

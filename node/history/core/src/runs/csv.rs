@@ -9,7 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Returns the line with the names and units of the columns, such as `voltage [V]`.
 #[must_use]
 pub fn header(table: &Table) -> Vec<u8> {
-    let title = |Column { name, unit, .. }: &Column| if unit.is_empty() { escape_cell(name) } else { escape_cell(&format!("{name} [{unit}]")) };
+    let title =
+        |Column { name, unit, .. }: &Column| if unit.is_empty() { escape_cell(name) } else { escape_cell(&format!("{name} [{unit}]")) };
     let mut lines = Writer::from_writer(vec![]);
     if !table.columns().is_empty() {
         write_row(&mut lines, table.columns().iter().map(title));
@@ -23,13 +24,16 @@ pub fn rows(table: &Table) -> Vec<u8> {
     let mut columns: Vec<_> = table.columns().iter().map(|column| (column, cells(column))).collect();
     let mut lines = Writer::from_writer(vec![]);
     for _ in 0..table.rows() {
-        let row = columns.iter_mut().map(|(column, cells)| cells.next().flatten().map(|cell| format_cell(column, cell)).unwrap_or_default());
+        let row =
+            columns.iter_mut().map(|(column, cells)| cells.next().flatten().map(|cell| format_cell(column, cell)).unwrap_or_default());
         write_row(&mut lines, row);
     }
     lines.into_inner().unwrap_or_default()
 }
 
-fn format_cell(column: &Column, cell: &[u8]) -> String {
+/// Formats one value of a valid column.
+#[must_use]
+pub fn format_cell(column: &Column, cell: &[u8]) -> String {
     if column.element == "text" {
         return escape_cell(&String::from_utf8_lossy(cell));
     }
@@ -69,7 +73,8 @@ mod tests {
 
     #[test]
     fn texts_stay_texts_and_arrays_keep_their_shape() {
-        let note = Column { name: "=note".into(), element: "text".into(), lengths: vec![4, -1], data: b"=1,2".to_vec(), ..Column::default() };
+        let note =
+            Column { name: "=note".into(), element: "text".into(), lengths: vec![4, -1], data: b"=1,2".to_vec(), ..Column::default() };
         let image = Column {
             name: "image".into(),
             unit: "V".into(),

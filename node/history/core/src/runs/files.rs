@@ -38,8 +38,15 @@ impl RunKey {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
     /// The rows from `first` up to `end`. A file without rows marks the place at which a new writer has taken over.
-    Rows { attempt: u32, first: u64, end: u64 },
-    Document { name: String, version: u32 },
+    Rows {
+        attempt: u32,
+        first: u64,
+        end: u64,
+    },
+    Document {
+        name: String,
+        version: u32,
+    },
 }
 
 /// The name of a file.
@@ -71,7 +78,9 @@ impl RunFile {
                 end.checked_sub(first).filter(|rows| *rows <= ROWS_MAX as u64)?;
                 Content::Rows { attempt: attempt.parse().ok()?, first, end }
             }
-            ("json", [name, version]) if is_document_name(name) => Content::Document { name: (*name).to_owned(), version: version.parse().ok()? },
+            ("json", [name, version]) if is_document_name(name) => {
+                Content::Document { name: (*name).to_owned(), version: version.parse().ok()? }
+            }
             _ => return None,
         };
         let run = RunKey { id: id.parse().ok()?, nonce: u32::from_str_radix(nonce, 16).ok()? };
@@ -108,7 +117,9 @@ impl fmt::Display for RunFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { run: RunKey { id, nonce }, bytes, crc32, .. } = self;
         match &self.content {
-            Content::Rows { attempt, first, end } => write!(f, "{id:07}-{nonce:08x}-rows-{attempt}-{first}-{end}-{bytes}-{crc32:08x}.parquet"),
+            Content::Rows { attempt, first, end } => {
+                write!(f, "{id:07}-{nonce:08x}-rows-{attempt}-{first}-{end}-{bytes}-{crc32:08x}.parquet")
+            }
             Content::Document { name, version } => write!(f, "{id:07}-{nonce:08x}-{name}-{version}-{bytes}-{crc32:08x}.json"),
         }
     }

@@ -174,7 +174,14 @@ fn element_count(lengths: &[i32]) -> usize {
 
 fn without_rows(column: &Column) -> Column {
     let Column { name, unit, element, array, inner_shape, .. } = column;
-    Column { name: name.clone(), unit: unit.clone(), element: element.clone(), array: *array, inner_shape: inner_shape.clone(), ..Column::default() }
+    Column {
+        name: name.clone(),
+        unit: unit.clone(),
+        element: element.clone(),
+        array: *array,
+        inner_shape: inner_shape.clone(),
+        ..Column::default()
+    }
 }
 
 /// Integers and real numbers can share a column, because a script often starts a sweep with `0` instead of `0.0`.
@@ -217,7 +224,8 @@ mod tests {
     #[test]
     fn later_rows_add_columns_and_turn_integers_into_real_numbers() {
         let first = Table::new(vec![column("x", "i64", &[1], &3_i64.to_le_bytes())]).expect("a table");
-        let second = Table::new(vec![column("note", "text", &[2], b"ok"), column("x", "f64", &[1], &0.5_f64.to_le_bytes())]).expect("a table");
+        let second =
+            Table::new(vec![column("note", "text", &[2], b"ok"), column("x", "f64", &[1], &0.5_f64.to_le_bytes())]).expect("a table");
         let second = first.followed_by(&second, 0..1).expect("compatible rows");
         let mut all = second.header(|_| true);
         all.extend(&first, 0..1);
@@ -228,7 +236,8 @@ mod tests {
 
     #[test]
     fn column_keeps_its_unit_and_type() {
-        let table = |unit: &str, element| Table::new(vec![Column { unit: unit.into(), ..column("x", element, &[], &[]) }]).expect("a table");
+        let table =
+            |unit: &str, element| Table::new(vec![Column { unit: unit.into(), ..column("x", element, &[], &[]) }]).expect("a table");
         let error = table("V", "f64").followed_by(&table("mV", "f64"), 0..0).expect_err("another unit");
         assert_eq!(error, r#"the column "x" holds f64 in "V", but the new rows have f64 in "mV""#);
         assert!(table("V", "f64").followed_by(&table("V", "text"), 0..0).is_err());

@@ -218,7 +218,7 @@ async fn query(
 }
 
 /// Converts an error in the middle of a response stream, keeping the node's own error if it sent one. The request is not retried.
-fn stream_error(status: tonic::Status) -> CliError {
+pub(super) fn stream_error(status: tonic::Status) -> CliError {
     let interrupted = || CliError::failed(ErrorCode::NodeUnreachable, format!("the response was interrupted: {}", status.message()));
     Failure::node_error(&status).map_or_else(interrupted, |error| CliError::from_wire(&error))
 }

@@ -1,6 +1,7 @@
 //! `labkeeper runs`: starts, queues, lists and edits runs.
 
 mod change;
+mod data;
 mod list;
 mod start;
 
@@ -43,6 +44,10 @@ enum RunsCommand {
     Start(start::StartArgs),
     /// Wait until a run has ended; exit with 1 unless it is done
     Wait(IdArgs),
+    /// Print the rows of a run as CSV, and follow it until it has ended
+    Follow(data::FollowArgs),
+    /// Save the rows of a run as a Parquet or CSV file
+    Download(data::DownloadArgs),
     /// Cancel a queued run, or stop a run and execute its cleanup
     #[command(alias = "cancel")]
     Stop(change::StopArgs),
@@ -76,6 +81,8 @@ pub(crate) async fn run(args: RunsArgs) -> Result<(), CliError> {
         RunsCommand::Queue(args) => list::queues(args).await,
         RunsCommand::Start(args) => start::start(args).await,
         RunsCommand::Wait(args) => start::wait(&args.client, args.id).await,
+        RunsCommand::Follow(args) => data::follow(args).await,
+        RunsCommand::Download(args) => data::download(args).await,
         RunsCommand::Stop(args) => change::stop(args).await,
         RunsCommand::Edit(args) => change::edit(args).await,
         RunsCommand::Pause(args) => change::set_paused(args, true).await,
