@@ -12,6 +12,8 @@ from ._follow import Batch, Sample
 from ._logbook import Note, NoteVersion
 from ._presets import ComparedRow, Preset, PresetRow, PresetSummary, Restore, RestoredRow, RestoreStopped
 from ._program_runs import ProgramRun, ProgramStep
+from ._run_documents import RunSetting
+from ._runs import QueuePausedWarning, RunNotDone, RunQueue, RunRecord
 from ._screens import SavedScreen, Screen, ScreenRevision
 from ._sync import Control, Lab, Subscription, connect
 from .errors import (
@@ -72,6 +74,7 @@ __all__ = [
     "PresetWarning",
     "ProgramRun",
     "ProgramStep",
+    "QueuePausedWarning",
     "Ramp",
     "RampStatus",
     "Reading",
@@ -80,6 +83,10 @@ __all__ = [
     "Restore",
     "RestoreStopped",
     "RestoredRow",
+    "RunNotDone",
+    "RunQueue",
+    "RunRecord",
+    "RunSetting",
     "Sample",
     "SavedScreen",
     "Screen",

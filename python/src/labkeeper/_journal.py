@@ -18,7 +18,7 @@ from ._set_and_measure import raise_after_write
 from ._sync import Lab, _Connection
 from ._tags import read_with_poll
 from ._time import Duration
-from ._wire import Message
+from ._wire import Message, pb
 from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
 from .types import Outcome
 
@@ -159,6 +159,20 @@ class Step:
         return self.state in ("done", "failed")
 
 
+def read_last_run(lab: ProgramLab, device: str) -> Message:
+    """Returns the `GetRunResponse` with the last step of a program's journal. It is empty at a node that has no journals."""
+    try:
+        return retry(lambda: lab._execute(lab._session.call("RunService/GetRun", device=device, limit=1, linearizable=True)))
+    except Rejected as error:
+        if error.code != _UNKNOWN_CALL:
+            raise
+        return pb.GetRunResponse()
+
+
+def tail(text: str, bytes_max: int) -> str:
+    return text.encode(errors="replace")[-bytes_max:].decode(errors="ignore")
+
+
 class Journal:
     """The journal of one run. If the site cannot store one, it is empty and ignores all writes."""
 
@@ -174,6 +188,8 @@ class Journal:
         """The final state and message, if an earlier process has ended the run."""
         self.holds = Step("hold", "progress of lasting", "done")
         """The one step that stores the progress of all holds, by the numbers of their waits."""
+        self.record: Message | None = None
+        """The run's `RunRecord` message, if the site has one and the run has not ended."""
         self.is_stored = self.is_full = self.is_suspended = False
         self.written_at = lab._monotonic()
         try:
@@ -187,6 +203,8 @@ class Journal:
                 raise
             return
         self.is_stored = True
+        opened = read_last_run(lab, device)
+        self.record = opened.record if opened.HasField("record") else None
         while stored.id == run:
             self._load(device, offset)
             # A correction of the site time moves the deadlines, so they must be read between two equal offsets.
@@ -242,13 +260,17 @@ class Journal:
         """Returns the number of the next step."""
         return self._count if self.is_stored else 0
 
+    def flush(self) -> None:
+        """Stores the deferred steps."""
+        with self._lock:
+            self._flush()
+
     def end(self, state: str, message: str, traceback: str = "") -> None:
         with self._lock:
             if self.is_stored:
                 self._flush()
-                # The end of a traceback has the innermost frames and the error.
-                tail = traceback.encode(errors="replace")[-RESULT_BYTES_MAX:].decode(errors="ignore")
-                self._append_or_exit(end={"state": state, "message": truncate(message, MESSAGE_BYTES_MAX), "traceback": tail})
+                self._append_or_exit(end={"state": state, "message": truncate(message, MESSAGE_BYTES_MAX), "traceback": traceback})
+                self.ending = state, message
 
     def _flush(self) -> None:
         steps, self._deferred = self._deferred, {}

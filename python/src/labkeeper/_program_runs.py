@@ -30,7 +30,7 @@ class ProgramStep:
 
 @dataclass(frozen=True)
 class ProgramRun:
-    """The current or last run of a program."""
+    """The journal of a run of a program."""
 
     id: str
     state: str
@@ -55,26 +55,34 @@ def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
         ...     run = lab.program_run("furnace/anneal")
         ...     return [step.name for step in run.steps if step.state == "done"] if run else []
     """
+    run, steps = yield from read_journal(session, program)
+    if run is None:
+        return None
+    end, ended = run.end, from_ns(run.end.time_unix_ns) if run.HasField("end") else None
+    state, started = end.state or "running", from_ns(run.started_unix_ns)
+    return ProgramRun(run.id, state, end.message, end.traceback, started, ended, run.full, tuple(map(step_from_wire, steps)))
+
+
+def read_journal(session: Session, program: str) -> Plan[tuple[Message, list[Message]]]:
+    """Returns the `ProgramRun` message, or None, and the `RunStep` messages of all its pages."""
     run: Message = None
-    steps: list[ProgramStep] = []
+    steps: list[Message] = []
     while True:
         page = yield from session.call("RunService/GetRun", device=program, linearizable=True, **{"from": len(steps)})
         if not page.HasField("run"):
-            return None
+            return None, []
         if steps and page.run.id != run.id:
             steps = []  # A new run has replaced the journal between two pages.
             continue
         # The state comes from the first page, so that a run that has ended never has outdated steps.
         run = run if steps else page.run
-        steps += map(_step, page.run.steps)
+        steps += page.run.steps
         if len(steps) >= page.step_count:
-            break
-    end, ended = run.end, from_ns(run.end.time_unix_ns) if run.HasField("end") else None
-    state, started = end.state or "running", from_ns(run.started_unix_ns)
-    return ProgramRun(run.id, state, end.message, end.traceback, started, ended, page.run.full, tuple(steps))
+            run.full = page.run.full
+            return run, steps
 
 
-def _step(step: Message) -> ProgramStep:
+def step_from_wire(step: Message) -> ProgramStep:
     try:
         result = json.loads(step.result or "null")
     except ValueError:

@@ -18,7 +18,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ._journal import POLL_EVERY_S, ProgramLab, Step
+from ._journal import POLL_EVERY_S, RESULT_BYTES_MAX, ProgramLab, Step, tail
 from ._run_commands import RunCommands
 from ._run_journaling import _STEP_ATTRIBUTE
 from ._run_state import _CleanupTimeout, _describe, _Stopped
@@ -37,6 +37,8 @@ _CLEANUP_IN_DOUBT = "it was stopped during a restart or takeover, so its cleanup
 class Run(RunCommands, RunSteps):
     def __init__(self, program: Program, lab: ProgramLab, id: str, *, is_resumed: bool) -> None:
         super().__init__(program, lab, id, is_resumed=is_resumed, outermost=Run.execute.__code__)
+        self.last_start = id
+        """The id of the latest `running = true` command that this run fulfils."""
 
     def execute(self) -> tuple[str, str]:
         """Calls the program's `run`, and stores the end of the run. Returns its final state and message."""
@@ -63,8 +65,26 @@ class Run(RunCommands, RunSteps):
         state = "failed" if failure else "stopped" if is_stopped else "done"
         if state == "done" and self._wait_after_outage() and not self._program.running:
             state = "stopped"
-        self.journal.end(state, failure, report)
+        if state != "stopped" and not self.record.id:
+            self._absorb_repeated_start()
+        self._end(state, failure, report)
         return state, failure
+
+    def _absorb_repeated_start(self) -> None:
+        """Counts a start during this run as fulfilled, if it has the same parameters. A site with run records decides this itself."""
+        start = self._program._read_setpoint()
+        if start and start.command_id != self._id and (self._tasks.legacy or self._program._read_parameters({}) == self._kept):
+            self.last_start = start.command_id
+
+    def _end(self, state: str, failure: str, report: str = "") -> None:
+        """Completes the record, and ends the journal. The site may then start the next run."""
+        if self.journal.ending:
+            return
+        # The end of a traceback has the innermost frames and the error.
+        report = tail(report, RESULT_BYTES_MAX)
+        self.journal.flush()
+        self.record.store_end(self._program._hello.device, report, rows=0)
+        self.journal.end(state, failure, report)
 
     def _call_run(self) -> tuple[str, str]:
         """Returns the description and the traceback of the exception that has left `run`, if any."""
@@ -153,7 +173,7 @@ class Run(RunCommands, RunSteps):
             if not journal.is_complete or attempts >= _STOP_ATTEMPTS_MAX:
                 # The failure is stored first, so that a program that crashes in every replay can still be stopped.
                 failure = failure or _CLEANUP_IN_DOUBT
-                journal.end("failed", failure)
+                self._end("failed", failure)
                 self._program._store_checkpoint("failed", self._id, failure)
             self._begin_stop()
         return failure

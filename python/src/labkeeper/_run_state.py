@@ -12,6 +12,7 @@ from . import _call_stack
 from ._journal import MESSAGE_BYTES_MAX, NAME_BYTES_MAX, Journal, ProgramLab, Step, truncate
 from ._open_commands import OpenCommand, OpenCommands
 from ._results import encode_result
+from ._run_record import ProgramRecord
 from ._tasks import Tasks
 from ._time import seconds
 from .errors import LabError
@@ -50,6 +51,7 @@ class RunState:
         self._program, self._lab, self._id, self._is_resumed = program, lab, id, is_resumed
         self._code = truncate(f"{program._hello.digest} {type(program).__name__}", NAME_BYTES_MAX)
         self.journal = Journal(lab, program._hello.device, id, self._code, is_resumed=is_resumed)
+        self.record = ProgramRecord(lab, self.journal.record)
         self._kept: dict[str, Value] = {}
         self._tasks = Tasks(
             self.journal.steps,
@@ -73,12 +75,18 @@ class RunState:
             self._load_parameters()
 
     def _load_parameters(self) -> None:
-        """Takes the parameters from the journal, and stores those that it does not have."""
+        """Takes the parameters from the journal. Those that it does not have come from the record, or else from the kept tags."""
         self._kept.update((step.name, json.loads(step.result)) for step in self.journal.steps if step.kind == "parameter")
-        for name, value in self._program._read_parameters().items():
+        parameters = self._program._read_parameters(self.record.parameters)
+        for name, value in parameters.items():
             if name not in self._kept:
                 self._kept[name] = value
                 self.journal.write(Step("parameter", name, "done", json.dumps(value)))
+        if self._is_resumed:
+            return
+        self.record.store_start(self._kept)
+        if unknown := sorted(self.record.parameters.keys() - parameters.keys()):
+            self._fail(f"{unknown[0]} is not a kept tag, so it cannot be a parameter of a start")
 
     def _check_commands(self) -> list[OpenCommand]:
         """Fails the run if a command has failed unseen. Returns the commands that have not ended."""

@@ -22,6 +22,8 @@ from . import (
     _measure,
     _presets,
     _program_runs,
+    _run_documents,
+    _runs,
     _screens,
     _set_and_measure,
     _tags,
@@ -165,6 +167,18 @@ class Lab(Shell[_Connection]):
     wait_for_restore = _call(_presets.wait_for_restore)
     cancel_restore = _call(_presets.cancel_restore)
     restores = _call(_presets.restores)
+    start_run = _call(_runs.start_run)
+    get_run = _call(_runs.get_run)
+    wait_run = _call(_runs.wait_run)
+    stop_run = _call(_runs.stop_run)
+    edit_run = _call(_runs.edit_run)
+    runs = _call(_runs.runs)
+    run_queue = _call(_runs.run_queue)
+    pause_queue = _call(_runs.pause_queue)
+    resume_queue = _call(_runs.resume_queue)
+    delete_runs = _call(_runs.delete_runs)
+    run_settings = _call(_run_documents.run_settings)
+    run_journal = _call(_run_documents.run_journal)
     program_run = _call(_program_runs.program_run)
     screens = _call(_screens.screens)
     screen = _call(_screens.screen)

@@ -9,12 +9,12 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
 from ._core import Call
-from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
+from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, read_last_run, retry, truncate
 from ._run import Run
 from ._run_state import Failed
 from ._session import Sender
@@ -171,11 +171,11 @@ class _StepTag(Tag[str]):
 
 
 class Program(Computed):
-    """A procedure. Setting its tag `running` to true starts a run.
+    """A procedure. `lab.start_run` starts or queues a run. So does setting the tag `running` to true, without a queue.
 
     After a crash or a takeover, `run` is called again from the start. Each `once`, `step`, `until` and `sleep` that has finished then
     returns at once, with the result in the run's journal. A run that differs from its journal is cleaned up, and fails. A run reads the
-    values that its kept tags had at its start, and its own assignments.
+    parameters of its start, the values that its other kept tags had then, and its own assignments.
     """
 
     running = Kept(False, description="True starts a run, false stops it")
@@ -186,6 +186,7 @@ class Program(Computed):
     """Whether this code may continue a run that other code has started. Otherwise such a run is cleaned up, and fails."""
     _active_run: Run | None = None
     _checkpoint_error = ""
+    _may_have_open_journal = True
     _worker: threading.Thread | None = None
 
     def run(self, lab: Lab) -> None:
@@ -211,6 +212,12 @@ class Program(Computed):
     def state(self) -> str:
         """State of the last run: idle, running, done, stopped or failed"""
         return self._read_checkpoint()[0] or "idle"
+
+    @tag
+    def run_record(self) -> int:
+        """Id of the current run, or 0"""
+        run = self._active_run
+        return run.record.id if run else 0
 
     def _describe_step(self) -> str:
         """The current step, or the reason for the failure"""
@@ -332,11 +339,13 @@ class Program(Computed):
         run = self._active_run
         return run.read_kept(name, current) if run else current
 
-    def _read_parameters(self) -> dict[str, Value]:
-        """Returns the values of the kept tags, including setpoints that the node has not yet written to this process."""
+    def _read_parameters(self, given: Mapping[str, Value]) -> dict[str, Value]:
+        """Returns the given or else the current values of the kept tags, including setpoints that are not yet written to this process."""
         values: dict[str, Any] = {}
         for name, member in members(type(self)).items():
-            if isinstance(member, Kept) and name not in _CONTROL_TAGS:
+            if isinstance(member, Kept) and name in given:
+                values[name] = member.plain(given[name])
+            elif isinstance(member, Kept) and name not in _CONTROL_TAGS:
                 setpoint = self._read_setpoint(name)
                 is_pending = setpoint and setpoint.state in ("committed", "dispatched")
                 values[name] = member.plain(setpoint.value if is_pending else vars(self).get(name, member.default))
@@ -386,31 +395,52 @@ class Program(Computed):
                     continue
                 self._checkpoint_error = ""
             except LabError as error:
+                self._may_have_open_journal = True
                 is_conflict = error.code in (_REVISION_CONFLICT, STALE_WRITER)
                 self._checkpoint_error = "" if is_conflict else f"its own tags cannot be set: {error}"
                 time.sleep(KEEP_EVERY_S)
             time.sleep(POLL_EVERY_S)
 
     def _store_ending(self, state: str, message: str) -> None:
-        # A start request that was repeated during the run counts as fulfilled. One that followed a stop does not.
-        request = self._read_setpoint() if state != "stopped" else None
-        self._store_checkpoint(state, request.command_id if request else self._read_checkpoint()[1], message)
+        run = self._active_run
+        self._store_checkpoint(state, run.last_start if run else self._read_checkpoint()[1], message)
         self._active_run = None
 
     def _run_if_requested(self) -> tuple[str, str] | None:
         """Resumes an interrupted run, or starts a requested one. Returns its final state and message, or `None` if there was no run."""
         state, run_id, _ = self._read_checkpoint()
-        is_resumed = state == "running"
-        if not is_resumed:
-            if not (self.running and (request := self._read_setpoint()) and request.value):
+        is_resumed = has_checkpoint = state == "running"
+        if not has_checkpoint:
+            if found := self._find_open_journal():
+                run_id, is_resumed = found
+            elif not (run_id := self._take_start(finished=run_id)):
                 return None
-            if request.command_id == run_id or request.state in ("expired", "cancelled", "failed"):
-                self._set("running", False, if_revision=request.revision)
-                return None
-            run_id = request.command_id
         # The journal is opened before the checkpoint is stored. A resumed run without a journal has therefore never had one.
         run = Run(self, self._lab, run_id, is_resumed=is_resumed)
-        if not is_resumed:
+        if not has_checkpoint:
             self._store_checkpoint("running", run_id)
         self._checkpoint_error, self._active_run = "", run
         return run.execute()
+
+    def _find_open_journal(self) -> tuple[str, bool] | None:
+        """Returns the id of an unfinished run without a checkpoint, and whether it has begun. Such a run would keep the program busy."""
+        if not self._may_have_open_journal:
+            return None
+        run = read_last_run(self._lab, self._hello.device).run
+        self._may_have_open_journal = False
+        if not run.id or run.HasField("end"):
+            return None
+        return run.id, any(step.kind != "parameter" for step in run.steps)
+
+    def _take_start(self, finished: str) -> str:
+        """Returns the id of a `running = true` command that asks for a new run. Otherwise it resets `running`, and returns no id."""
+        if not (self.running and (start := self._read_setpoint()) and start.value):
+            return ""
+        # An earlier `running = false` may still be on its way to this process, and would stop the new run.
+        if start.state in ("committed", "dispatched"):
+            return ""
+        is_dead = start.command_id == finished or start.state in ("expired", "cancelled", "failed")
+        if is_dead or start.command_id == read_last_run(self._lab, self._hello.device).finished_start:
+            self._set("running", False, if_revision=start.revision)
+            return ""
+        return str(start.command_id)

@@ -22,7 +22,7 @@ const START_DEADLINE: Duration = Duration::from_secs(120);
 /// Maximum number of alarms about queues. Each program has one, so only a site that keeps replacing its programs reaches it.
 const QUEUE_ALARMS_MAX: usize = 200;
 /// Only a runtime that takes its parameters from the record has this tag. An older one would silently use the values of its kept tags.
-const RUN_ID_TAG: &str = "run_id";
+const RECORD_TAG: &str = "run_record";
 
 /// Returns whether a program ignores a `running` command in this state.
 const fn is_undelivered(state: CommandState) -> bool {
@@ -49,10 +49,10 @@ impl Machine {
     /// Fails if the device is not a program, or if the site's feature level or the program's runtime is too old.
     pub fn check_takes_requests(&self, program: &Name) -> Result<(), Rejection> {
         self.check_has_run_records()?;
-        if self.program_spec(program)?.tags.contains_key(RUN_ID_TAG) {
+        if self.program_spec(program)?.tags.contains_key(RECORD_TAG) {
             return Ok(());
         }
-        Err(Rejection::new(ErrorCode::UnknownTag, msg!(run_id_tag_missing, program)))
+        Err(Rejection::new(ErrorCode::UnknownTag, msg!(record_tag_missing, program)))
     }
 
     #[must_use]

@@ -419,7 +419,7 @@ messages! {
 
     // run records
     run_records_need_level_4() "run records and queues need feature level 4; run `labkeeper cluster level raise`, or start the program through its tag running";
-    run_id_tag_missing(program) "{program} has no tag run_id, so its runtime cannot take parameters; deploy it again with this version";
+    record_tag_missing(program) "{program} has no tag run_record, so its runtime cannot take parameters; deploy it again with this version";
     unknown_run(id) "the site has no run {id}";
     run_key_reused(id) "the key belongs to run {id}, which was requested with another program, label or parameters";
     run_segment_unknown(segment) "the site has no segment {segment}";
