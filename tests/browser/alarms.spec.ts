@@ -80,7 +80,7 @@ test('only the displayed occurrence is acknowledged', async ({ lab }) => {
   await expect.poll(() => stateOf(TOO_COLD)).toBe('unacknowledged');
   await lab.page.keyboard.press('a');
   await expect(lab.page.locator('main').getByRole('alert')).toContainText(
-    `Changed since you looked: now occurrence ${occurrence + 1}, below 3.8`,
+    `The alarm has changed, and is now occurrence ${occurrence + 1}, below 3.8`,
   );
   expect(await stateOf(TOO_COLD)).toBe('unacknowledged');
   await lab.page.keyboard.press('a');

@@ -102,7 +102,7 @@ test.describe('when a node dies', () => {
     // Without sockets, the UI knows the cluster only from the rewritten response.
     await lab.page.routeWebSocket(/live/, (socket) => socket.close());
     await lab.page.goto(`${NODE}/trends?of=${WRITABLE_TAG}&window=1+min&at=${iso(began + 3)}`);
-    const marks = lab.page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: '→' });
+    const marks = lab.page.getByRole('list', { name: 'Events' }).getByRole('button', { name: '→' });
     await expect(marks.last()).toHaveAccessibleName(new RegExp(`${owner} → ${to}, ${(durationMs / 1_000).toFixed(1)} s`));
   });
 

@@ -31,7 +31,7 @@ async function originNodeId() {
 let originId = await originNodeId();
 const [row, link] = [page.locator(`[data-row="${tag}"]`), page.getByTestId('link')];
 for await (const value of createInterface({ input: process.stdin })) {
-  await expect(link).toHaveText(/^\S+ leads, term \d+, /);
+  await expect(link).toHaveText(/^Connected.*: \S+ leads, term \d+, /);
   await expect(row.getByTestId('value')).toHaveText(value);
   await expect(row.locator('.quality').first()).toHaveText('Good');
   // While its node is not a member, the other nodes refuse the UI as a foreign origin.

@@ -80,7 +80,7 @@ test('a setpoint in flight when the leader dies is written at most once, and its
   const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
   const sent = lab.page.waitForRequest((request) => request.postData()?.includes(WRITABLE_TAG) === true);
   await Promise.all([confirm.click(), sent.then(() => inject('fail', leader))]);
-  const last = lab.panel.getByTestId('progress').getByRole('listitem').last();
+  const last = lab.panel.getByTestId('progress').locator('li').last();
   await expect(last).toHaveAttribute('data-state', /done|failed/);
   const isWritten = (await last.getAttribute('data-state')) === 'done';
   expect(await writes()).toBe(before + (isWritten ? 1 : 0));

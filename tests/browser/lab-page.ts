@@ -44,7 +44,7 @@ export class LabPage {
   }
 
   async isLive(): Promise<void> {
-    await expect(this.link).toHaveText(/^\S+ leads, term \d+, /);
+    await expect(this.link).toHaveText(/^Connected.*: \S+ leads, term \d+, /);
   }
 
   /** Checks that the UI's two fonts have loaded, and that no element asks for another. */
@@ -62,13 +62,13 @@ export class LabPage {
   /** Returns the titles of all pages in the navigation. */
   async pages(): Promise<string[]> {
     const titles = await this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').allTextContents();
-    return titles.map((title) => title.replace(/\d/, '').trim());
+    return titles.map((title) => title.trim());
   }
 
   /** Goes to a page with its digit key or a click event, because on a phone its tab may be behind "More". */
   async goTo(title: string): Promise<void> {
     const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').filter({ hasText: title });
-    const digit = /\d/.exec((await tab.textContent()) ?? '')?.[0];
+    const digit = await tab.getAttribute('aria-keyshortcuts');
     await (digit ? this.page.keyboard.press(digit) : tab.dispatchEvent('click'));
     await expect(this.page.getByRole('heading', { level: 1 }).first()).toHaveText(title);
   }

@@ -49,7 +49,7 @@ test('a note pinned from a phone appears on its device and in the review, as pla
   await expect(lab.page.getByRole('region', { name: 'Reviewed, not sent' })).toContainText(text);
 
   await lab.open(nodeUrls()[1]!, `trends?of=${DEVICE}/flow`);
-  await expect(lab.page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: text })).toBeVisible();
+  await expect(lab.page.getByRole('list', { name: 'Events' }).getByRole('button', { name: text })).toBeVisible();
 
   await lab.open(nodeUrls()[1]!, `devices?of=${DEVICE}`);
   await button(lab, 'Unpin').click();

@@ -37,7 +37,7 @@ test('a switch has two buttons', async ({ lab }) => {
   await expect(card.getByTestId('progress'), 'Enter never writes').toHaveCount(0);
   await keyboard.press('Control+Enter');
   await expect(card).toContainText(`set to ${target}`);
-  await expect(card.getByRole('listitem').last()).toHaveAttribute('data-state', 'done');
+  await expect(card.getByTestId('outcome')).toHaveClass(/\bdone\b/);
   await expect(card.getByRole('listitem')).toHaveCount(4);
 });
 
@@ -52,7 +52,7 @@ test('an action is run once, and counted by its probe', async ({ lab }) => {
   await keyboard.press('Enter');
   await keyboard.press('Control+Enter');
   await keyboard.press('Control+Enter');
-  await expect(card.getByRole('listitem').last()).toHaveAttribute('data-state', 'done');
+  await expect(card.getByTestId('outcome')).toHaveClass(/\bdone\b/);
   await expect.poll(count).toBe(before + 1);
 });
 
@@ -162,7 +162,7 @@ test('control can be requested from another user', async ({ lab }) => {
     const card = await openControl(lab, 'laser-1', 'Power');
     await expect(card.getByTestId('control')).toContainText('ann has control of device/laser-1');
     await expect(card.getByRole('button', { name: /^Set/ })).toBeDisabled();
-    await card.getByRole('button', { name: 'Ask ann for it' }).click();
+    await card.getByRole('button', { name: 'Request control' }).click();
     await expect(card.getByTestId('control')).toContainText('You have requested it. It can be taken from');
     await expect(card.getByRole('button', { name: 'Take control' })).toBeDisabled();
   } finally {
@@ -186,7 +186,7 @@ test.describe('the chiller', () => {
     const card = await draft(lab, 0.3);
     const before = await writes();
     await card.getByRole('button', { name: /^Confirm/ }).dblclick();
-    await expect(card.getByRole('listitem').last()).toHaveAttribute('data-state', 'done');
+    await expect(card.getByTestId('outcome')).toHaveClass(/\bdone\b/);
     expect(await writes()).toBe(before + 1);
   });
 
@@ -218,7 +218,7 @@ test.describe('after a takeover', () => {
     await expect(card).toContainText('Held since a takeover');
     await lab.page.keyboard.press('Enter');
     await expect(card.getByRole('button', { name: 'Off' })).toBeDisabled();
-    await card.getByRole('button', { name: 'Checked: allow writes' }).click();
+    await card.getByRole('button', { name: 'Allow writes' }).click();
     await expect(card.getByRole('button', { name: 'Off' })).toBeEnabled();
   });
 

@@ -115,7 +115,7 @@ test('on a phone alarms come before segments, and nothing can be set', async ({ 
   await lab.open(NODE, '');
   const top = async (name: string) => (await lab.page.getByRole('region', { name }).boundingBox())?.y ?? Number.NaN;
   await expect(lab.page.getByRole('region', { name: 'Segment cryo' })).toBeVisible();
-  expect(await top('Active alarms, worst first')).toBeLessThan(await top('Segment cryo'));
+  expect(await top('Active alarms')).toBeLessThan(await top('Segment cryo'));
   await lab.page.getByRole('link', { name: 'Current' }).click();
   await expect(lab.page.getByRole('region', { name: 'Segment magnet' }).getByTestId('trend')).toBeVisible();
   await expect(lab.panel).toHaveCount(0);

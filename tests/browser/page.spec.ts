@@ -75,11 +75,11 @@ test('a selected tag’s history is drawn as far back as it was recorded', async
   await lab.open(nodeUrls()[0] as string);
   await lab.row(WRITABLE_TAG).click();
   const trend = lab.page.getByTestId('trend');
-  await expect(trend.getByRole('img', { name: /^The last 10 min: lowest .*, highest / })).toBeVisible();
-  await expect(trend.locator('path.line')).toHaveAttribute('d', /^M[\d. ]+H/);
+  await expect(trend.getByRole('img', { name: /, from \S+ to \S+ Left axis: / })).toBeVisible();
+  await expect(trend).toContainText('The last 10 minutes');
   await trend.getByRole('button', { name: '1 h' }).click();
-  await expect(trend.getByRole('img', { name: /^The last 1 h: / })).toBeVisible();
-  await expect(trend.getByTestId('gap').first()).toContainText('no data is retained for this period');
+  await expect(trend).toContainText('The last hour');
+  await expect(trend.getByTestId('gap').first()).toHaveAccessibleName(/no data is retained for this period/);
 });
 
 test('the filter narrows the table and is kept in the URL', async ({ lab }) => {
@@ -96,6 +96,6 @@ test('the filter narrows the table and is kept in the URL', async ({ lab }) => {
   await expect(lab.rows).toHaveCount(1);
   await lab.filter('no such tag');
   await expect(lab.page.getByText('No tag matches this filter.')).toBeVisible();
-  await lab.page.getByRole('button', { name: 'Clear it' }).click();
+  await lab.page.getByRole('button', { name: 'Clear the filter' }).click();
   await expect(lab.page.getByTestId('count')).toHaveText(all as string);
 });

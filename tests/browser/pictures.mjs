@@ -61,7 +61,7 @@ class Lab {
   async open(path, height) {
     const page = await this.browser.newPage({ viewport: { width: 1280, height }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
     await page.goto(`${this.address}/${path}`);
-    await page.getByTestId('link').getByText('leads').waitFor();
+    await page.getByTestId('link').getByText('Connected').waitFor();
     await page.getByRole('button', { name: 'Your name?' }).click();
     await page.locator('#your-name').fill(USER);
     await page.keyboard.press('Enter');
@@ -128,7 +128,7 @@ async function showFailover(lab) {
   // lab-c owns the vacuum stand. As the leader, its death shows both an election and a takeover.
   await lab.post('cluster/transfer-leader', { node: 'lab-c' });
   const page = await lab.open('', 912);
-  await page.getByTestId('link').getByText('lab-c leads').waitFor();
+  await page.getByTestId('link').filter({ hasText: 'lab-c leads' }).waitFor();
   await page.reload();
   await button(page, 'Gate: open').waitFor();
   await page.waitForTimeout(SETTLE_MS);

@@ -101,7 +101,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expect(page.getByTestId('trend-card').locator('canvas')).toHaveCount(2);
   const state = card(page, valve).getByTestId('value');
   await expect(state).toHaveText(/^(on|off)$/);
-  const wanted = (await state.textContent()) === 'on' ? 'Off' : 'On';
+  const wanted = (await state.textContent()) === 'on' ? 'Turn off' : 'Turn on';
   await button(card(page, valve), wanted).click();
   await button(card(page, valve), /^Confirm/).click();
   await expect(state).toHaveText(wanted.toLowerCase());
@@ -308,7 +308,7 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
 
   const wasOpen = (await valve.getAttribute('aria-label'))?.endsWith(': open');
   await valve.click();
-  await button(lab.panel, wasOpen ? 'Off' : 'On').click();
+  await button(lab.panel, wasOpen ? 'Turn off' : 'Turn on').click();
   await button(lab.panel, /^Confirm/).click();
   await expect(valve).toHaveAccessibleName(`Gate valve open: ${wasOpen ? 'closed' : 'open'}`);
   await expect(page.locator('[data-symbol=valve]')).toHaveAttribute('data-state', wasOpen ? 'off' : 'on');
@@ -393,5 +393,5 @@ test('a closed valve on an image is white in both themes, and a symbol operates 
     await expect(valve.locator('.body')).toHaveCSS('fill', 'rgb(255, 255, 255)');
   }
   await valve.getByRole('button').click();
-  await expect(button(lab.panel, 'On')).toBeVisible();
+  await expect(lab.panel.getByRole('button', { name: /^(On|Turn on)$/ })).toBeVisible();
 });

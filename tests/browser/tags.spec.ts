@@ -72,7 +72,7 @@ test('g followed by a letter opens a segment’s devices, and a device links to 
   await lab.page.keyboard.type('f');
   await expect.poll(() => order(lab)).toEqual(['furnace/furnace-1']);
   await lab.rows.getByRole('link').click();
-  await lab.page.getByRole('link', { name: 'Its supervisor' }).click();
+  await lab.page.getByRole('main').getByRole('link', { name: 'Supervision' }).click();
   await expect(lab.page.getByRole('treeitem').filter({ hasText: 'interlocks' })).toHaveCount(1);
 });
 

@@ -53,15 +53,16 @@ test('by keyboard alone: add a tag, go back in time, and get the same view after
   await keyboard.type('water flow');
   await keyboard.press('Enter');
   await expect(row(lab, 'Flow chiller-1')).toBeVisible();
-  await lab.page.getByRole('slider', { name: 'Until when' }).focus();
+  await lab.page.getByRole('slider', { name: 'End of the plot' }).focus();
   for (let minute = 0; minute < 3; minute++) await keyboard.press('ArrowLeft');
   await expect(lab.page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head,cryo\/chiller-1\/flow&at=20/);
   await expect(statistics(lab)).toContainText('The 10 minutes until 20');
   // The URL follows the keys after a delay.
-  const until = await lab.page.getByRole('slider', { name: 'Until when' }).getAttribute('aria-valuetext');
+  const until = await lab.page.getByRole('slider', { name: 'End of the plot' }).getAttribute('aria-valuetext');
   await expect.poll(() => new URL(lab.page.url()).searchParams.get('at')).toContain(`T${until?.split(' ')[1]}`);
   // Once the history has loaded, it replaces the live samples.
   for (const name of ['Cold head', 'Flow chiller-1']) await expect(row(lab, name)).toContainText(/at \d\d:\d\d:\d\d/);
+  await expect(statistics(lab)).not.toContainText('Calculating');
   const read = () => statistics(lab).innerText();
   const before = await read();
   await lab.page.reload();
@@ -210,7 +211,7 @@ test.describe('with an imported hour', () => {
     await page.keyboard.press('PageDown');
     await expect.poll(() => zoomOf(lab)).toEqual(near(844, 1_069));
 
-    await button(lab, 'From, to').click();
+    await button(lab, 'Custom range').click();
     const typed = (second: number) => new Date(START + second * 1_000).toISOString().slice(0, 19);
     await page.getByLabel('From', { exact: true }).fill(typed(2_001));
     await expect(page.getByRole('dialog').getByRole('alert')).toHaveText('The start must be before the end.');
@@ -281,9 +282,7 @@ test('a click in the plot writes a note, which appears as a mark and links to th
   await add.click();
   await page.getByRole('dialog').locator('textarea').fill('refilled <b>LN2</b>');
   await page.getByRole('dialog').getByRole('button', { name: /^Save/ }).click();
-  await expect(
-    page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: `${clock} ann: refilled <b>LN2</b>` }),
-  ).toBeVisible();
+  await expect(page.getByRole('list', { name: 'Events' }).getByRole('button', { name: `${clock} ann: refilled <b>LN2</b>` })).toBeVisible();
   await lab.open(NODE, 'logbook');
   await page.getByRole('link', { name: 'Open the trend' }).click();
   await expect(page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head:log&from=.*&to=/);
@@ -292,7 +291,7 @@ test('a click in the plot writes a note, which appears as a mark and links to th
   await add.click();
   await page.getByRole('dialog').locator('textarea').fill('steady');
   await page.getByRole('dialog').getByRole('button', { name: /^Save/ }).click();
-  await expect(page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: 'ann: steady' })).toBeVisible();
+  await expect(page.getByRole('list', { name: 'Events' }).getByRole('button', { name: 'ann: steady' })).toBeVisible();
 });
 
 test.describe('in the zone of the browser', () => {

@@ -43,7 +43,7 @@ export class History {
   }
 
   addGap(segment, from, to) {
-    const why = "no node controlled the segment: the owner stopped responding";
+    const why = 'no node controlled the segment: the owner stopped responding';
     this.ownerGaps.push({ segment, from, to, reason: HistoryGapReason.NO_OWNER, why });
   }
 
@@ -84,6 +84,7 @@ export class History {
     const span = { from: time('from', -3_600_000), to: Math.min(now, time('to', 0)), points: Number(params.get('points') ?? 0) };
     const names = [...new Set(series.flatMap(({ names }) => names))].sort();
     const tags = names.map((name) => this.query(name, span));
+    if (params.get('format') === 'summary') return { response: create(QueryHistoryResponseSchema, { tags: tags.map(summaryOf) }) };
     return params.get('format') === 'csv' ? { csv: toCsv(tags) } : { response: create(QueryHistoryResponseSchema, { tags: tags.map(messageOf) }) }; // prettier-ignore
   }
 
@@ -144,6 +145,18 @@ function aggregate(samples, intervalMs) {
     bucket.count += 1;
   }
   return [...intervals.values()].map((bucket) => ({ ...bucket, value: bucket.count ? bucket.sum / bucket.count : NaN }));
+}
+
+/** The mock samples at a fixed rate, so all samples have the same weight. */
+function summaryOf({ tag, unit, samples }) {
+  const values = samples
+    .filter(({ value, quality }) => typeof value === 'number' && quality < Quality.BAD_NOT_YET_READ)
+    .map(({ value }) => value);
+  if (values.length === 0) return { tag };
+  const meanOf = (numbers) => numbers.reduce((sum, number) => sum + number, 0) / numbers.length;
+  const mean = meanOf(values);
+  const standardDeviation = Math.sqrt(meanOf(values.map((value) => (value - mean) ** 2)));
+  return { tag, unit, summary: { mean, standardDeviation, heldMs: values.length * EVERY_MS } };
 }
 
 function messageOf({ tag, unit, type, gaps, intervalMs, samples }) {

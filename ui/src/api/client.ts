@@ -62,7 +62,7 @@ const MEMBERS_MS_MAX = 120_000;
 /** A history query gets 1 ms of timeout for this many ms of its time span, up to `HISTORY_MS_MAX`. */
 const SPAN_PER_TIMEOUT_MS = 10_000;
 const HISTORY_MS_MAX = 9_000;
-/** Timeout for a CSV export, which has up to ten tags. */
+/** Timeout for a query that reads every sample, such as a CSV export of ten tags. */
 const CSV_MS_MAX = 10 * HISTORY_MS_MAX;
 /** How long a device may take for a requested reading, in ms. It is the longest wait that a node accepts. */
 const MEASURE_MS_MAX = 60_000;
@@ -186,6 +186,12 @@ export class Client {
     const params = new URLSearchParams({ selector: tag, from: `${Math.floor(from)}`, to: `${Math.floor(to)}`, points: `${points}` });
     const waitMs = Math.min(HISTORY_MS_MAX, (to - from) / SPAN_PER_TIMEOUT_MS);
     return (await this.call(QueryHistoryResponseSchema, { method: 'GET', path: `api/v1/history?${params}`, waitMs })).tags;
+  };
+
+  /** Returns the statistics of all samples of a tag, with one message for each unit that the tag had. */
+  getSummary = async (tag: string, { from, to }: Span) => {
+    const params = new URLSearchParams({ selector: tag, from: `${Math.floor(from)}`, to: `${Math.floor(to)}`, format: 'summary' });
+    return (await this.call(QueryHistoryResponseSchema, { method: 'GET', path: `api/v1/history?${params}`, waitMs: CSV_MS_MAX })).tags;
   };
 
   /** Returns the value at time `ms` of each tag that matches the globs. A glob that ends in "@setpoint" selects the setpoint. */

@@ -66,7 +66,7 @@ export function describeOwners(
     const holder = controlOf(control ?? [], `${site?.devices[device]?.segment}/${device}`, site)?.holder;
     return holder ? [`${holder} has control of ${device}.`] : [];
   });
-  return [...owners, ...(control && held.length === 0 ? ['Nobody has control: operators may act.'] : held)].join(' ');
+  return [...owners, ...(control && held.length === 0 ? ['Not locked.'] : held)].join(' ');
 }
 
 /** Returns the alarm's device, followed by the devices that its guidance names. */

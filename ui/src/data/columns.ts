@@ -13,6 +13,8 @@ export interface Column<Name extends string = string> {
   fullDigits?: number;
   /** For the first column: it gets a line of its own if it does not fit in full. */
   isNeverCut?: boolean;
+  /** For the first column: it shares the line with the others even on a narrow screen, if it fits in full. */
+  prefersOneLine?: boolean;
   /** The order in which columns are hidden, 1 first. A column without it is never hidden. */
   hideOrder?: number;
   /** Whether the column holds numbers, which are right-aligned. */
@@ -46,7 +48,9 @@ export function layOut<Name extends string>(columns: readonly Column<Name>[], wi
     return `minmax(${px(column)}px, ${max})`;
   };
   const essentialWidth = columns.reduce((sum, column) => sum + (column.hideOrder === undefined ? fullPx(column) : 0), 0);
-  const isStacked = width > 0 && (width < STACKED_BELOW * digit || (columns[0]?.isNeverCut === true && width < essentialWidth));
+  const isNarrow = width > 0 && width < STACKED_BELOW * digit;
+  const isCut = width > 0 && columns[0]?.isNeverCut === true && width < essentialWidth;
+  const isStacked = isCut || (isNarrow && !columns[0]?.prefersOneLine);
   const sharesLine = (column: Column<Name>) => !(isStacked && column === columns[0]);
   const neededWidth = (subset: readonly Column<Name>[]) => subset.filter(sharesLine).reduce((sum, column) => sum + fullPx(column), 0);
   let shown = columns;

@@ -14,7 +14,7 @@ const QUALITIES: Record<Quality, { text: string; trust: Trust }> = {
   [Quality.BAD_NOT_YET_READ]: { text: 'Not read yet', trust: 'bad' },
   [Quality.BAD_COMM_FAILURE]: { text: 'No connection', trust: 'bad' },
   [Quality.BAD_TIMEOUT]: { text: 'No answer', trust: 'bad' },
-  [Quality.BAD_PROTOCOL]: { text: 'Garbled answer', trust: 'bad' },
+  [Quality.BAD_PROTOCOL]: { text: 'Invalid answer', trust: 'bad' },
   [Quality.BAD_DEVICE_ERROR]: { text: 'Device error', trust: 'bad' },
   [Quality.BAD_CONFIGURATION]: { text: 'Misconfigured', trust: 'bad' },
   [Quality.BAD_NOT_OWNED]: { text: 'No owner', trust: 'bad' },

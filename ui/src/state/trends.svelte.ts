@@ -28,11 +28,15 @@ export interface TrendQuery {
   lengthMs: number;
   /** The end of the span (UTC, ms), or undefined to follow live data. */
   until: number | undefined;
+  /** The most rows per tag, if the default is too coarse. */
+  points?: number | undefined;
 }
 
 /** A tag's recorded history. */
 export interface TagTrend extends Series, Span {
   unit: string;
+  /** The longest interval that a row aggregates, in ms. 0 if all rows are samples. */
+  intervalMs: number;
   commanded: readonly Row[];
   /** Why the query was refused, or an empty string. */
   error: string;
@@ -179,11 +183,11 @@ export class TrendFeed implements StatePart {
     for (const live of this.live.values()) live.interrupt();
   }
 
-  private async fetchAll({ tags, lengthMs, until }: TrendQuery): Promise<TrendHistory> {
+  private async fetchAll({ tags, lengthMs, until, points = POINTS }: TrendQuery): Promise<TrendHistory> {
     if (!this.hasHistory()) return this.latest;
     const to = until ?? this.timer.siteMs();
     const span = { from: to - lengthMs, to };
-    const trends = await Promise.all(tags.map(({ tag, isWritable }) => this.fetchTag(tag, span, isWritable)));
+    const trends = await Promise.all(tags.map(({ tag, isWritable }) => this.fetchTag(tag, span, points, isWritable)));
     if (until === undefined) for (const live of this.live.values()) live.trim(to);
     // The plot must reach the end of the new history, or a change that was just recorded would stay hidden for a step.
     if (until === undefined) this.now = Math.max(this.now, to);
@@ -191,15 +195,16 @@ export class TrendFeed implements StatePart {
     return this.latest;
   }
 
-  private async fetchTag(tag: string, span: Span, isWritable: boolean): Promise<TagTrend> {
+  private async fetchTag(tag: string, span: Span, points: number, isWritable: boolean): Promise<TagTrend> {
     try {
-      const { read, commanded } = await this.client.getTrend(tag, span, POINTS, isWritable);
+      const { read, commanded } = await this.client.getTrend(tag, span, points, isWritable);
       const unit = read.at(-1)?.unit ?? '';
-      return { ...span, ...seriesOf(read, span), unit, commanded: seriesOf(commanded, span).rows, error: '' };
+      const intervalMs = Math.max(0, ...read.map((message) => Number(message.intervalMs)));
+      return { ...span, ...seriesOf(read, span), unit, intervalMs, commanded: seriesOf(commanded, span).rows, error: '' };
     } catch (error) {
       // A refusal affects only this tag. The others are still shown.
       if (!(error instanceof Refusal) || error.status >= 500) throw error;
-      return { ...span, rows: [], gaps: [], unit: '', commanded: [], error: describeError(error).message };
+      return { ...span, rows: [], gaps: [], unit: '', intervalMs: 0, commanded: [], error: describeError(error).message };
     }
   }
 }

@@ -8,7 +8,9 @@
   import type { AppState } from '../state/page.svelte';
   import Value from './alarms/Value.svelte';
   import Acknowledge from './parts/Acknowledge.svelte';
+  import { isInView } from './parts/alarms-in-view';
   import Link from './parts/Link.svelte';
+  import { phone } from './parts/phone';
   import PriorityMark from './parts/PriorityMark.svelte';
 
   /** `isReplay`: the page above shows a past time. */
@@ -23,7 +25,7 @@
   const age = $derived(alarm ? formatAge(Math.max(0, page.site.ms - Number((alarm.raisedUnixNs ?? 0n) / 1_000_000n))) : '');
 </script>
 
-{#if alarm && description}
+{#if alarm && description && !(phone.current && !isReplay && isInView(alarm.alarm))}
   <footer aria-label="The first alarm to acknowledge">
     {#if priority}<PriorityMark {priority} unacknowledged />{/if}
     <span class="description">

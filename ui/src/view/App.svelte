@@ -108,7 +108,7 @@
     </div>
   {/if}{/key}
 {#if isLocked || isLoginOpen}<Login {page} onclose={() => (isLoginOpen = false)} />{/if}
-<Help pageKeys={current.keys ?? []} bind:this={help} />
+<Help {pages} pageKeys={current.keys ?? []} bind:this={help} />
 <UserDialog {page} bind:this={userDialog} onhelp={() => help?.open()} onlogin={() => (isLoginOpen = true)} />
 {#if !isRemote}
   <GoTo {page} bind:this={goTo} />

@@ -1,9 +1,12 @@
 <!-- The keyboard help. It prints the same tables that the key handlers use. -->
 <script lang="ts">
   import { keyLabel, EVERYWHERE, type Keys, ROWS } from './keys';
+  import type { PageEntry } from './pages';
 
-  /** The current page's shortcuts. */
-  let { pageKeys }: { pageKeys: readonly Keys[] } = $props();
+  /** `pageKeys`: the current page's shortcuts. */
+  let { pages, pageKeys }: { pages: readonly PageEntry[]; pageKeys: readonly Keys[] } = $props();
+
+  const digits = $derived(pages.flatMap(({ digit, title }) => (digit === undefined ? [] : `${digit}\u00a0${title}`)).join(', '));
 
   let dialog = $state<HTMLDialogElement>();
 
@@ -21,7 +24,7 @@
           {#if keys.length > 2}<kbd>{keys[0]}</kbd> to <kbd>{keys.at(-1)}</kbd>
           {:else}{#each keys as key (key)}<kbd>{keyLabel(key)}</kbd>{/each}{/if}
         </dt>
-        <dd>{help}</dd>
+        <dd>{help}{action === 'page' ? `: ${digits}` : ''}</dd>
       {/each}
     </dl>
   {/each}

@@ -1,4 +1,4 @@
-<!-- The navigation in groups, with each page's icon and shortcut digit. It is horizontal on narrow screens. On a phone, rarely used pages are behind
+<!-- The navigation in groups, with each page's icon. It is horizontal on narrow screens. On a phone, rarely used pages are behind
      "More". -->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
@@ -38,8 +38,10 @@
         to={{ page: entry.name }}
         class={isHidden(entry) ? 'hidden' : ''}
         aria-current={entry.name === current.name ? 'page' : undefined}
+        aria-keyshortcuts={entry.digit?.toString()}
+        title={entry.digit === undefined ? undefined : `Shortcut: ${entry.digit}`}
       >
-        <Icon name={icons[entry.name] ?? 'table'} />{entry.title} <span class="digit">{entry.digit}</span>
+        <Icon name={icons[entry.name] ?? 'table'} />{entry.title}
       </Link>
       {#if entry.name === 'screens'}<ScreenLinks {page} shown={shownScreen} />{/if}
     {/each}
@@ -81,12 +83,6 @@
   .caption {
     padding: 14px 8px 2px;
   }
-  .digit {
-    margin-left: auto;
-    color: var(--ink2);
-    font-size: 11px;
-    font-weight: 400;
-  }
   button {
     display: none;
   }
@@ -110,8 +106,7 @@
       padding: 6px 9px;
       border-radius: 0;
     }
-    .caption,
-    .digit {
+    .caption {
       display: none;
     }
     nav :global(a[aria-current]) {

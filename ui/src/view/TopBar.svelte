@@ -1,4 +1,4 @@
-<!-- The top bar: site name, alarm counts, controlled segments, leader, site time and user. -->
+<!-- The top bar: site name, alarm counts, controlled segments, connection, site time and user. -->
 <script lang="ts">
   import { isControlled } from '../data/controlled';
   import { formatClock, formatDate, formatSpan, zoneLabel } from '../format/time';
@@ -8,8 +8,8 @@
 
   let { page, onoperator, onreplay }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
 
-  /** The leader is labelled as quiet after this long without a message, in ms. A heartbeat arrives every 200 ms. */
-  const QUIET_MS = 300;
+  /** A silence of the leader is shown from this length on, in ms. A heartbeat arrives every 200 ms. */
+  const QUIET_MS = 1_000;
 
   const { query } = $derived(page.alarms);
   const { counts, unacknowledged, shelved } = $derived(page.alarms.summary);
@@ -23,21 +23,19 @@
   const segments = $derived(page.site.cluster?.segments ?? []);
   const controlled = $derived(segments.filter((segment) => page.site.cluster && isControlled(segment, page.site.cluster)).length);
 
-  const leader = $derived.by(() => {
-    const { phase, node, via, term, sinceMs, reachable, known, isSlow } = page.site.link;
-    if (page.access.isLocked) return { label: 'Not logged in', term: '', detail: '' };
-    if (phase === 'connecting') return { label: reachable > 0 ? 'No leader' : 'Connecting …', term: '', detail: '' };
-    if (phase === 'lost') return { label: 'Leader lost', term: '', detail: `, ${reachable} of ${known} nodes` };
+  /** The state of the connection, and the details that are shown only to users who have asked for internals. */
+  const link = $derived.by(() => {
+    const { phase, node, via, term, sinceMs, reachable, known } = page.site.link;
+    if (page.access.isLocked) return { label: 'Not logged in' };
+    if (phase === 'connecting') return { label: reachable > 0 ? 'No leader' : 'Connecting …' };
+    if (phase === 'lost') return { label: `Leader lost, ${reachable} of ${known} nodes` };
     // The remote view is always updated twice a second.
     const slowHz = page.access.isRemote ? undefined : page.site.slowHz;
-    const silence = sinceMs >= QUIET_MS ? `quiet ${formatSpan(sinceMs)}` : `${Math.round(sinceMs)} ms`;
-    const latency = isSlow ? `slow link, ${silence}` : silence;
+    const delay = sinceMs >= QUIET_MS ? `, no update for ${formatSpan(sinceMs)}` : '';
     return {
-      isNormal: !slowHz && !isSlow,
-      label: `${node} leads`,
-      term: `, term ${term}`,
-      via: via && `, via ${via}`,
-      detail: `, ${slowHz ? `slow link, receiving at ${slowHz.toFixed(1)} Hz` : latency}`,
+      label: `Connected${slowHz ? `, slow link (${slowHz.toFixed(1)} Hz)` : delay}`,
+      title: `${node} is the leader`,
+      internals: `: ${node} leads, term ${term}${via ? `, via ${via}` : ''}, ${Math.round(sinceMs)} ms`,
     };
   });
 </script>
@@ -65,17 +63,13 @@
     <button class="who muted" title="The browser blocks alarm sounds until you click on the page">Muted</button>
   {/if}
   <span class="gap"></span>
-  <span class="link" class:short={page.site.link.phase === 'lost'} data-testid="link" title="The leader, and the age of its last message"
-    >{leader.label}<span class="quiet"
-      ><span class="term"><span hidden={!page.operator.hasInternals}>{leader.term}</span>{leader.via}</span><span class:ms={leader.isNormal}
-        >{leader.detail}</span
-      ></span
-    ></span
+  <span class="link" class:short={page.site.link.phase === 'lost'} data-testid="link" title={link.title}
+    >{link.label}<span class="quiet internals" hidden={!page.operator.hasInternals}>{link.internals}</span></span
   >
   <button class="who" title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}" onclick={onreplay}
     ><Icon name="history" /><time>{formatClock(page.site.ms)}</time> {zoneLabel(page.site.ms)}</button
   >
-  <button class="who" title="Your name, the theme and the keys" onclick={onoperator}
+  <button class="who" title="Your name and settings" onclick={onoperator}
     ><Icon name="user" />{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
     ></button
   >
@@ -174,15 +168,13 @@
     }
   }
   @media (max-width: 799px) {
-    .term {
+    .internals {
       display: none;
     }
   }
   @media (max-width: 699px) {
-    /* Numbers that keep changing would shift the layout below them. */
     .muted,
-    .who :global(svg),
-    .ms {
+    .who :global(svg) {
       display: none;
     }
     header {

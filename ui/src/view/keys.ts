@@ -17,7 +17,7 @@ export interface Keys<Action extends string = string> {
 const keysOf = <Action extends string>(heading: string, keys: readonly Key<Action>[]): Keys<Action> => ({ heading, keys });
 
 export const EVERYWHERE = keysOf('Everywhere', [
-  { action: 'page', keys: ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9'], help: 'the page with that number' },
+  { action: 'page', keys: ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9'], help: 'go to a page' },
   { action: 'filter', keys: ['/'], help: 'filter' },
   { action: 'segment', keys: ['g'], help: 'then a letter: the devices of that segment' },
   { action: 'silence', keys: ['m'], help: 'silence the alarms for a minute' },
@@ -64,6 +64,14 @@ export const TRENDS = keysOf('Trends', [
   { action: 'earlier', keys: ['PageUp'], help: 'in the plot: show earlier times' },
   { action: 'later', keys: ['PageDown'], help: 'in the plot: show later times' },
   { action: 'reset', keys: ['Home'], help: 'in the plot: reset the zoom' },
+]);
+
+export const VALUE_AXIS = keysOf('On a value axis', [
+  { action: 'zoom in', keys: ['+'], help: 'zoom in' },
+  { action: 'zoom out', keys: ['-'], help: 'zoom out' },
+  { action: 'up', keys: ['ArrowUp'], help: 'show higher values' },
+  { action: 'down', keys: ['ArrowDown'], help: 'show lower values' },
+  { action: 'reset', keys: ['Home'], help: 'reset the range' },
 ]);
 
 export const EDITOR = keysOf('Editing a screen', [

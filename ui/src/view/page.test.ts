@@ -276,9 +276,7 @@ describe('a takeover', () => {
     expect(page.commands.flows.size, 'no draft begins').toBe(0);
     expect(panel()?.querySelector('[data-testid=notice-tag]')?.textContent).toContain('until a user has checked it');
     expect(panel()?.querySelector<HTMLButtonElement>('button.primary')?.disabled).toBe(true);
-    const confirmButton = [...(panel()?.querySelectorAll('button') ?? [])].find((button) =>
-      button.textContent?.includes('Checked: allow writes'),
-    );
+    const confirmButton = [...(panel()?.querySelectorAll('button') ?? [])].find((button) => button.textContent?.includes('Allow writes'));
     browser.respond = (url) => (url.endsWith('/holds/confirm') ? [200, {}] : undefined);
     confirmButton?.click();
     confirmButton?.click();
@@ -299,7 +297,7 @@ describe('a takeover', () => {
     press(grid(), 'ArrowDown');
     await browser.advance(0);
     expect(text('[data-testid=ramp]')).toContain('Stalled');
-    expect(panel()?.textContent).not.toMatch(/left|done at|Checked: allow writes/);
+    expect(panel()?.textContent).not.toMatch(/left|done at|Allow writes/);
     browser.respond = (url) => (url.endsWith('/holds/confirm') ? [200, {}] : undefined);
     [...(panel()?.querySelectorAll('button') ?? [])].find((button) => button.textContent?.trim() === choice)?.click();
     await browser.advance(0);
@@ -500,7 +498,7 @@ describe('the trends', () => {
   const fakeHistory = (browser: FakeBrowser) => {
     const requests: string[] = [];
     browser.respond = (url) => {
-      if (url.includes('/history?')) requests.push(new URL(url).searchParams.get('selector') ?? '');
+      if (url.includes('/history?') && !url.includes('format=summary')) requests.push(new URL(url).searchParams.get('selector') ?? '');
       return url.includes('/history?') ? [200, {}] : undefined;
     };
     return requests;
@@ -558,7 +556,7 @@ describe('the keys', () => {
     await open();
     press(document.body, '?');
     const listed = document.querySelector('dialog[open]')?.textContent?.replace(/\s+/g, ' ');
-    for (const line of ['0 to 9 the page with that number', '↓j next row', 'Ctrl+Enter write the reviewed value'])
+    for (const line of ['0 to 9 go to a page: 1\u00a0Overview, 2\u00a0Devices', '↓j next row', 'Ctrl+Enter write the reviewed value'])
       expect(listed).toContain(line);
   });
 });

@@ -22,7 +22,7 @@ export interface Route {
   window: string;
   /** The end of the time span, such as "2026-12-17T16:24:07Z". Empty for the present. */
   at: string;
-  /** The start and the end of a zoomed trend, in the same format. They take precedence over `window` and `at`. */
+  /** The start and the end of a zoomed trend, in the same format. They take precedence over `window` and `at`. The logbook has days here. */
   from?: string;
   to?: string;
   /** The replay time for all pages, in the same format. Empty for live data. */
@@ -59,7 +59,7 @@ export function routeOf(address: string): Route {
   return {
     ...{ page, tab: part('tab'), subject: part('subject'), filter: part('filter'), sort: part('sort') },
     ...{ window: part('window'), at: part('at'), past: part('past'), kiosk: part('kiosk') },
-    ...(part('from') && { from: part('from'), to: part('to') }),
+    ...((part('from') || part('to')) && { from: part('from'), to: part('to') }),
   };
 }
 

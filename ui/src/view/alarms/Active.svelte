@@ -108,7 +108,7 @@
         <dl>
           <dt>New alarms</dt>
           <dd>{newAlarms(recent).length}</dd>
-          <dt class="quiet">A flood begins at</dt>
+          <dt class="quiet">Flood threshold</dt>
           <dd class="quiet">{FLOOD_BEGINS_AT}</dd>
           <dt>Chattering</dt>
           <dd>{chatteringAlarms(recent).length}</dd>

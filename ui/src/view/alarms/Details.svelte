@@ -55,21 +55,21 @@
 
 <div class="facts">
   <dl>
-    {#if alarm.action}<dt>Do</dt>
+    {#if alarm.action}<dt>Action</dt>
       <dd><b>{alarm.action}</b></dd>{/if}
-    {#if timeLeftText}<dt>Within</dt>
+    {#if timeLeftText}<dt>Respond within</dt>
       <dd>{timeLeftText}</dd>{/if}
-    {#if alarm.consequence}<dt>Otherwise</dt>
+    {#if alarm.consequence}<dt>Consequence</dt>
       <dd>{alarm.consequence}</dd>{/if}
     {#if alarm.text}<dt>Message</dt>
       <dd>{alarm.text}</dd>{/if}
     {#if alarm.badQuality}<dt>Bad input</dt>
       <dd>{alarm.badQuality}: the alarm keeps its state</dd>{/if}
-    <dt>Began</dt>
+    <dt>Raised</dt>
     <dd><ReplayLink {page} ms={msOf(alarm.raisedUnixNs)} text={formatWhen(msOf(alarm.raisedUnixNs), page.site.ms)} /></dd>
     {#if owner}<dt>Owner</dt>
       <dd>{owner}</dd>{/if}
-    {#if alarm.link}<dt>More</dt>
+    {#if alarm.link}<dt>Link</dt>
       <dd>
         {#if /^https?:/.test(alarm.link)}<a href={alarm.link}>{alarm.link}</a>{:else}{alarm.link}{/if}
       </dd>{/if}
@@ -98,7 +98,7 @@
         {#if target && target !== 'cluster'}
           <Link {page} to={{ page: 'devices', subject: target.path }}>Go to {target.name}</Link>
         {/if}
-        <Link {page} to={{ page: 'tags', subject: tag }}>Go to its tag</Link>
+        <Link {page} to={{ page: 'tags', subject: tag }}>Go to the tag</Link>
       </p>
     </div>
   {/if}
@@ -118,7 +118,7 @@
     {/if}
     <input aria-label="Comment" placeholder={needsComment ? 'Action taken (required)' : 'Action taken'} bind:value={comment} />
     <GuardedButton {page} call="CommentAlarm" on={alarm.alarm} disabled={isBusy || !comment.trim()} onclick={() => void addComment()}
-      >Only comment</GuardedButton
+      >Add comment</GuardedButton
     >
     {#if alarm.latched}
       <GuardedButton
@@ -136,7 +136,7 @@
         msOf(alarm.acknowledgedUnixNs),
       )}.
     {:else if denial}{denial}
-    {:else}Occurrence {seen.occurrence}, as you see it. If it changes first, you are asked again.{/if}
+    {:else}Occurrence {seen.occurrence}. If the alarm changes first, you are asked again.{/if}
   </p>
   <ShelveForm {page} {alarm} {config} {isBusy} bind:this={shelveForm} />
 {/if}

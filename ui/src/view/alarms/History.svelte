@@ -6,7 +6,7 @@
   const COLUMNS: readonly Column<Name>[] = [
     { name: 'alarm', title: 'Alarm', digits: 20, fullDigits: 40 },
     { name: 'when', title: 'When', digits: 11 },
-    { name: 'what', title: 'What happened', digits: 21 },
+    { name: 'what', title: 'Event', digits: 21 },
     { name: 'who', title: 'Who', digits: 10 },
     { name: 'text', title: 'Remark', digits: 20, hideOrder: 1 },
   ];
@@ -45,7 +45,7 @@
 <section class="card" aria-label="History">
   <Filter {page} id="journal-filter" placeholder="chiller-1 flow   by:ann   acknowledged" wraps>
     <Tabs
-      label="How far back"
+      label="Time range"
       options={LONG_WINDOWS.map(({ name }) => ({ name, text: name }))}
       chosen={span.name}
       onchoose={(window) => page.address.go({ window })}

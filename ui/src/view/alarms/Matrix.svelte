@@ -58,7 +58,7 @@
       </tr>
     </tbody>
   </table>
-  <p class="quiet small">Framed: not all acknowledged.</p>
+  <p class="quiet small">A frame marks unacknowledged alarms.</p>
 </section>
 
 <style>

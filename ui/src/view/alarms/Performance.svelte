@@ -34,7 +34,7 @@
 {/snippet}
 
 <Tabs
-  label="How far back"
+  label="Time range"
   options={LONG_WINDOWS.map(({ name }) => ({ name, text: name }))}
   chosen={span.name}
   onchoose={(window) => page.address.go({ window })}

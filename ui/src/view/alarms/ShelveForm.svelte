@@ -79,7 +79,7 @@
   >
 </div>
 <p class="quiet small">
-  {#if maxMs > 0}It can be shelved for at most {formatAge(maxMs)}.{:else}Its class does not allow shelving.{/if}
+  {#if maxMs > 0}It can be shelved for at most {formatAge(maxMs)}.{:else}This alarm’s class does not allow shelving.{/if}
 </p>
 
 <style>

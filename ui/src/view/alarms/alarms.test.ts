@@ -80,7 +80,7 @@ describe('an alarm’s description', () => {
     const type = create(AlarmSchema, { type: 'lo', limit: 6 });
     const errorText = (op: Parameters<typeof describeOpError>[0]) => describeOpError(op, FLOW, type, AT);
     expect(errorText({ error: 'stale', hasChanged: true })).toBe(
-      'Changed since you looked: now occurrence 3, below 6, since 16:20:00. Nothing was acknowledged.',
+      'The alarm has changed, and is now occurrence 3, below 6, since 16:20:00. Nothing was acknowledged.',
     );
     expect([errorText({ error: 'no reason', hasChanged: false }), errorText(undefined)]).toEqual(['no reason', '']);
   });

@@ -58,7 +58,7 @@ export function controllingNode(alarm: string, cluster: GetClusterStatusResponse
 export function describeOpError(op: AlarmOpState | undefined, status: AlarmStatus, config: Alarm | undefined, nowMs: number): string {
   if (!op?.hasChanged) return op?.error ?? '';
   if (status.acknowledged) return '';
-  return `Changed since you looked: now ${describeOccurrence(status, config, nowMs)}. Nothing was acknowledged.`;
+  return `The alarm has changed, and is now ${describeOccurrence(status, config, nowMs)}. Nothing was acknowledged.`;
 }
 
 const SHIFT_MS = DAY / 3;

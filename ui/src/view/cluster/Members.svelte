@@ -18,8 +18,8 @@
 <Panel title="Members">
   {#if initialised}
     <p>
-      Voting: {formatList(voters)}.{page.site.isFresh ? ` The site may lose ${mayLose || 'none'} of them.` : ''} Its feature level is {level ||
-        1}.
+      Voting: {formatList(voters)}.{page.site.isFresh ? ` The site tolerates the loss of ${mayLose || 'none'} of them.` : ''} Its feature level
+      is {level || 1}.
     </p>
     <p class="quiet">
       {#if page.access.me?.caFingerprint}To add a node, run the command that <code>labkeeper cluster invite</code> prints on that node.{:else}

@@ -5,15 +5,17 @@
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
+  import { showsAlarm } from '../parts/alarms-in-view';
   import PriorityMark from '../parts/PriorityMark.svelte';
 
   let { page, alarm }: { page: AppState; alarm: AlarmStatus } = $props();
 
+  const name = $derived(alarm.alarm);
   const priority = $derived(priorityOf(alarm.priority));
   const age = $derived(formatAge(Math.max(0, page.site.ms - Number(alarm.sinceUnixNs / 1_000_000n))));
 </script>
 
-<div class="alarm">
+<div class="alarm" {@attach showsAlarm(name)}>
   {#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
   <span class="description">
     <b>{describeAlarm(alarm.alarm, page.config.site).displayName}</b>
@@ -26,13 +28,15 @@
 <style>
   .alarm {
     display: flex;
+    flex-wrap: wrap;
+    justify-content: flex-end;
     align-items: center;
     gap: 8px;
     padding-top: 6px;
     border-top: 1px solid var(--line);
   }
   .description {
-    flex: 1;
+    flex: 1 1 200px;
     min-width: 0;
   }
 </style>

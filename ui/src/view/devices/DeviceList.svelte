@@ -70,8 +70,13 @@
       fullDigits: MARK_DIGITS + longest(all.map(({ path }) => path)) * LETTER_WIDTH,
       isNeverCut: true,
     },
-    { name: 'health', title: 'Connection', digits: 2.7 + 'Garbled answer'.length * LETTER_WIDTH },
-    { name: 'alarm', title: 'Worst alarm', digits: Math.max(20, MARK_DIGITS + longest(all.map(alarmNameOf)) * LETTER_WIDTH), hideOrder: 2 },
+    { name: 'health', title: 'Connection', digits: 2.7 + 'Invalid answer'.length * LETTER_WIDTH },
+    {
+      name: 'alarm',
+      title: 'Most urgent alarm',
+      digits: Math.max(20, MARK_DIGITS + longest(all.map(alarmNameOf)) * LETTER_WIDTH),
+      hideOrder: 2,
+    },
     {
       name: 'owner',
       title: 'Owner',

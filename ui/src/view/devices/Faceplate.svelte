@@ -1,6 +1,6 @@
 <!-- One device's faceplate: readings, recent history, alarms, controls and connection details. -->
 <script lang="ts">
-  import { hasSetpoint, isWritable } from '../../command/entry';
+  import { isWritable } from '../../command/entry';
   import { isRampActive } from '../../command/ramp';
   import { isAnnunciated } from '../../data/alarms';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -8,6 +8,7 @@
   import AddNote from '../logbook/AddNote.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import ArrayPlot from '../parts/ArrayPlot.svelte';
+  import Icon from '../parts/Icon.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
   import Trend from '../parts/Trend.svelte';
@@ -70,21 +71,19 @@
   }
 </script>
 
-<div class="title">
-  <h2>{name}</h2>
-  <span class="quiet">
-    {config?.description ? `${config.description}. ` : ''}{readings[0]?.owner
-      ? `Owned by ${readings[0].owner}.`
-      : readings.length > 0
-        ? 'No owner.'
-        : ''}
-  </span>
+<div class="toolbar">
+  <Link {page} to={{ subject: '' }} class="button ghost icon" title="All devices"
+    ><Icon name="left" /><span class="sr-only">All devices</span></Link
+  >
+  <div class="title">
+    <h2 class="page-title">{name}</h2>
+    <span class="quiet">{config?.description}</span>
+  </div>
   <span class="links">
+    <Link {page} to={{ page: 'logbook', subject: path }} class="button ghost">Logbook</Link>
+    <Link {page} to={{ page: 'audit', filter: `/${name}` }} class="button ghost">Audit log</Link>
+    <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }} class="button ghost">Supervision</Link>
     {#if readings.length > 0}<AddNote {page} about={[path]} />{/if}
-    <Link {page} to={{ page: 'logbook', subject: path }}>Logbook</Link>
-    <Link {page} to={{ page: 'audit', filter: `/${name}` }}>Audit log</Link>
-    <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }}>Its supervisor</Link>
-    <Link {page} to={{ subject: '' }}>All devices</Link>
   </span>
 </div>
 {#if readings.length === 0}
@@ -104,17 +103,11 @@
         {@const title = describeTag(shown.tag, page.config.site).displayName}
         <div class="past">
           <Panel
-            title={shown.isArray ? title : `${title} history`}
+            title={shown.isArray ? title : 'History'}
             subtitle={shown.description.toLowerCase() === title.toLowerCase() ? '' : shown.description}
           >
             {#snippet side()}<AddToScreen {page} tag={shownTag} />{/snippet}
-            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend
-                {page}
-                tag={shownTag}
-                unit={shown.unit}
-                writable={hasSetpoint(page.config.tagOf(shownTag))}
-                tall
-              />{/if}
+            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend {page} tag={shownTag} />{/if}
           </Panel>
         </div>
       {/if}
@@ -124,7 +117,7 @@
         <TagControl {page} {tag} onleave={() => table?.focus()} bind:this={controls[tag]} />
       {/each}
       {#if controlTags.length < writable.length}
-        <p class="quiet">{writable.length} tags can be written. Choose one on the left.</p>
+        <p class="quiet">{writable.length} tags can be written. Choose one under Readings.</p>
       {/if}
       {#if page.replayMs === undefined}<Interlocks {page} device={path} />
       {:else}<p class="card quiet">
@@ -137,21 +130,17 @@
 
 <style>
   .title {
+    flex: 1 1 240px;
     display: flex;
     flex-wrap: wrap;
     align-items: baseline;
     gap: 0 10px;
   }
-  h2 {
-    font-size: 19px;
-    line-height: 26px;
-  }
   .links {
     display: flex;
     flex-wrap: wrap;
     align-items: center;
-    gap: 4px 14px;
-    margin-left: auto;
+    gap: 4px;
   }
   .face {
     display: grid;
@@ -174,14 +163,6 @@
     }
     .past {
       order: 1;
-    }
-  }
-  @media (max-width: 699px) {
-    .links {
-      margin-left: 0;
-    }
-    .links > :global(a) {
-      line-height: 44px;
     }
   }
 </style>

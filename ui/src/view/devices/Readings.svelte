@@ -46,6 +46,7 @@
       digits: 12,
       fullDigits: MARK_DIGITS + longest(({ tag }) => nameOf(tag).length) * LETTER,
       isNeverCut: true,
+      prefersOneLine: true,
     },
     { name: 'scale', title: 'Scale', digits: 22, hideOrder: 1 },
     { name: 'value', title: 'Value', digits: columnsOf(readings).find(({ name }) => name === 'value')?.digits ?? 0, isNumeric: true },
@@ -74,8 +75,8 @@
   const choose = (subject: string) => (subject ? page.address.go({ subject }) : onclose());
 </script>
 
-<div class="rows" style:--rows={Math.min(ROWS_MAX, readings.length)}>
-  <Table label="Readings" {columns} rows={readings} {idOf} {chosen} onchoose={choose} {onopen} bind:this={table}>
+<div class="rows">
+  <Table label="Readings" {columns} rows={readings} rowsMax={ROWS_MAX} {idOf} {chosen} onchoose={choose} {onopen} bind:this={table}>
     {#snippet cells({ tag }, visibleColumns)}
       <ReadingCells
         {page}
@@ -94,13 +95,6 @@
     --name-indent: 33px;
     display: flex;
     flex-direction: column;
-    height: calc(28px * (var(--rows) + 1) + 2px);
-    min-height: 122px;
     margin: 0 -12px;
-  }
-  @media (max-width: 699px) {
-    .rows {
-      height: calc(52px * var(--rows));
-    }
   }
 </style>

@@ -1,4 +1,4 @@
-<!-- One logbook entry: a note with its earlier versions, the reason of a command, or a comment on an alarm. -->
+<!-- One logbook entry: a note with its earlier versions, the reason of a command or a restore, or a comment on an alarm. -->
 <script lang="ts">
   import { ANYWHERE } from '../../access/permissions';
   import { formatDate, formatMoment } from '../../format/time';
@@ -9,15 +9,18 @@
   import OperationButton from '../parts/OperationButton.svelte';
   import { formatUrlTime, routeOf } from '../route';
   import NoteDialog from './NoteDialog.svelte';
+  import RestoreRows from './RestoreRows.svelte';
 
   interface Props {
     page: AppState;
     entry: LogbookEntry;
+    /** All commands of the entry's restore, if it is one of them. */
+    rows?: readonly LogbookEntry[] | undefined;
     isNew?: boolean;
     /** Omits the links, the buttons and the earlier versions. */
     isBrief?: boolean;
   }
-  let { page, entry, isNew = false, isBrief = false }: Props = $props();
+  let { page, entry, rows, isNew = false, isBrief = false }: Props = $props();
 
   /** The trend that a tag's link opens shows an hour, with the entry in its middle. */
   const HALF_HOUR = 1_800_000;
@@ -44,7 +47,7 @@
 
 <li data-kind={entry.kind}>
   <span class="kind" class:pinned={entry.pinned}>
-    <Icon name={entry.pinned ? 'pin' : isNote ? 'note' : entry.kind === 'alarm' ? 'alarm' : 'command'} />
+    <Icon name={entry.pinned ? 'pin' : isNote ? 'note' : entry.kind === 'alarm' ? 'alarm' : rows ? 'preset' : 'command'} />
   </span>
   <div class="body">
     <p class="meta small quiet">
@@ -54,13 +57,20 @@
         {#if endMs >= 0}to {formatMoment(endMs, atMs)}{entry.pinned && endMs < page.site.ms ? ' (ended)' : ''}{/if}
       </span>
       <span
-        >{isNote ? `${entry.pinned ? 'Pinned note' : 'Note'} ${entry.number}` : entry.kind === 'alarm' ? 'Alarm comment' : 'Command'}</span
+        >{isNote
+          ? `${entry.pinned ? 'Pinned note' : 'Note'} ${entry.number}`
+          : entry.kind === 'alarm'
+            ? 'Alarm comment'
+            : rows
+              ? 'Restore'
+              : 'Command'}</span
       >
       {#if isBrief}<span>{about.join(', ')}</span>{/if}
       {#if isNew}<b class="chip">New</b>{/if}
     </p>
     <p class="text">{entry.content?.text}</p>
-    {#if !isBrief}
+    {#if rows}<RestoreRows {rows} />
+    {:else if !isBrief}
       <p class="meta small quiet">
         {#each about as path (path)}
           {@const to = routeTo(path)}

@@ -17,7 +17,7 @@
   import { save } from '../parts/save';
   import Tabs from '../parts/Tabs.svelte';
   import AddNote from './AddNote.svelte';
-  import { toCsv, toJsonl } from './entries';
+  import { foldRestores, periodOf, toCsv, toJsonl } from './entries';
   import Entry from './Entry.svelte';
 
   let { page }: { page: AppState } = $props();
@@ -36,6 +36,8 @@
 
   const route = $derived(page.address.route);
   const about = $derived(route.subject.split(',').filter(Boolean));
+  const { from: firstDay = '', to: lastDay = '' } = $derived(route);
+  const period = $derived(periodOf(firstDay, lastDay));
   const isSinceVisit = $derived(route.window === 'new');
 
   // svelte-ignore state_referenced_locally
@@ -54,10 +56,12 @@
     ...(route.tab === 'pinned' ? { pinned: true } : { kinds: route.tab }),
     about,
     search,
-    to: page.replayMs,
+    from: period.from,
+    to: page.replayMs === undefined ? period.to : Math.min(page.replayMs, period.to ?? Infinity),
     written_after: isSinceVisit ? lastVisitMs : undefined,
   });
-  const isFiltered = $derived(route.tab !== '' || search !== '' || about.length > 0);
+  const canExport = $derived(!isExporting && !period.error);
+  const isFiltered = $derived(route.tab !== '' || search !== '' || about.length > 0 || firstDay !== '' || lastDay !== '');
   // svelte-ignore state_referenced_locally (`page` never changes)
   const query = watchLogbook(
     page,
@@ -76,11 +80,11 @@
   });
 
   /** Groups the entries by the day of their time. */
-  function byDay(entries: readonly LogbookEntry[]): Map<string, LogbookEntry[]> {
-    const days = new Map<string, LogbookEntry[]>();
-    for (const entry of entries) {
-      const day = formatLocalInput(Number(entry.content?.atUnixMs ?? 0)).slice(0, 10);
-      if (!days.get(day)?.push(entry)) days.set(day, [entry]);
+  function byDay(entries: readonly LogbookEntry[]) {
+    const days = new Map<string, ReturnType<typeof foldRestores>>();
+    for (const item of foldRestores(entries)) {
+      const day = formatLocalInput(Number(item[0].content?.atUnixMs ?? 0)).slice(0, 10);
+      if (!days.get(day)?.push(item)) days.set(day, [item]);
     }
     return days;
   }
@@ -107,56 +111,64 @@
       value={route.filter}
       oninput={(event) => page.address.go({ filter: event.currentTarget.value })}
     />
+    <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
+    <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
+    <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
+      <Icon name="download" />JSON lines
+    </button>
     <AddNote {page} about={about.filter((path) => path.includes('/'))} primary />
   </div>
   <div class="toolbar">
     <Tabs label="Kind" options={TABS} chosen={route.tab} onchoose={(tab) => page.address.go({ tab })} />
+    <span class="days">
+      <label>From <input type="date" value={firstDay} onchange={(event) => page.address.go({ from: event.currentTarget.value })} /></label>
+      <label>To <input type="date" value={lastDay} onchange={(event) => page.address.go({ to: event.currentTarget.value })} /></label>
+    </span>
     <Check text="Since my last visit" checked={isSinceVisit} onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })} />
     {#if about.length > 0}
       <button class="about" title="Show all" onclick={() => page.address.go({ subject: '' })}>
         About {about.join(', ')}<Icon name="close" />
       </button>
     {/if}
-    <span class="push quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
-    <button class="ghost" disabled={isExporting} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
-    <button class="ghost" disabled={isExporting} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
-      <Icon name="download" />JSON lines
-    </button>
   </div>
   {#if exportError}<p class="error-text" role="alert">The export failed: {exportError}</p>{/if}
-  <QueryResult {query} subject="The logbook">
-    {#snippet children({ entries, hasMore, hasAuditGap })}
-      {#if hasAuditGap}
-        <p class="error-text" role="status">
-          This node’s audit archive has a gap, so reasons and comments may be missing. To find it, run <code>labkeeper audit verify</code>.
-        </p>
-      {/if}
-      {#each byDay(entries) as [day, ofDay] (day)}
-        <h2 class="caption">{day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}</h2>
-        <ul class="card">
-          {#each ofDay as entry (`${entry.kind} ${entry.number}`)}
-            {@const isNew = entry.writtenUnixMs > (lastVisitMs ?? Infinity) && entry.writtenBy !== page.operator.actor}
-            <Entry {page} {entry} {isNew} />
-          {/each}
-        </ul>
-      {:else}
-        <div class="card">
-          {#if isFiltered}<Empty icon="search" title="No entry matches" />
-          {:else if isSinceVisit && lastVisitMs}<Empty
-              icon="check"
-              title="Nothing is new since {formatMoment(lastVisitMs, page.site.ms)}"
-            />
-          {:else}
-            <Empty icon="logbook" title="The logbook is empty">
-              Write down what the instruments cannot record, such as a refill or a new sample. Notes appear as marks in trends. Reasons for
-              commands and comments on alarms are listed here too.
-            </Empty>
-          {/if}
-        </div>
-      {/each}
-      {#if hasMore}<button onclick={() => (pages += 1)}>Show older entries</button>{/if}
-    {/snippet}
-  </QueryResult>
+  {#if period.error}<p class="error-text" role="alert">{period.error}</p>{:else}
+    <QueryResult {query} subject="The logbook">
+      {#snippet children({ entries, hasMore, hasAuditGap })}
+        {#if hasAuditGap}
+          <p class="error-text" role="status">
+            This node’s audit archive has a gap, so reasons and comments may be missing. To find it, run <code>labkeeper audit verify</code
+            >.
+          </p>
+        {/if}
+        {#each byDay(entries) as [day, ofDay] (day)}
+          <h2 class="caption">{day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}</h2>
+          <ul class="card">
+            {#each ofDay as item (`${item[0].kind} ${item[0].restore || item[0].number}`)}
+              {@const [entry] = item}
+              {@const isNew = entry.writtenUnixMs > (lastVisitMs ?? Infinity) && entry.writtenBy !== page.operator.actor}
+              <Entry {page} {entry} rows={entry.restore ? item : undefined} {isNew} />
+            {/each}
+          </ul>
+        {:else}
+          <div class="card">
+            {#if isFiltered}<Empty icon="search" title="No entry matches" />
+            {:else if isSinceVisit && lastVisitMs}<Empty
+                icon="check"
+                title="Nothing is new since {formatMoment(lastVisitMs, page.site.ms)}"
+              />
+            {:else}
+              <Empty icon="logbook" title="The logbook is empty">
+                Write down what the instruments cannot record, such as a refill or a new sample. Notes appear as marks in trends. Reasons
+                for commands and comments on alarms are listed here too.
+              </Empty>
+            {/if}
+          </div>
+        {/each}
+        {#if hasMore}<button onclick={() => (pages += 1)}>Show older entries</button>{/if}
+      {/snippet}
+    </QueryResult>
+  {/if}
 </div>
 
 <style>
@@ -167,8 +179,16 @@
     width: min(100%, 920px);
     margin: 0 auto;
   }
-  input {
-    flex: 1;
+  [type='search'] {
+    flex: 1 1 280px;
+  }
+  .days,
+  label {
+    display: flex;
+    align-items: center;
+    gap: 6px;
+    min-width: 0;
+    color: var(--ink2);
   }
   h2 {
     margin-top: 6px;

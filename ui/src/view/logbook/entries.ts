@@ -1,5 +1,6 @@
 // Selects and exports logbook entries. The export has the same keys and columns as `labkeeper logbook export`. This module does no I/O.
 
+import { parseLocalInput, startOfDay } from '../../format/time';
 import type { LogbookEntry, NoteContent } from '../../gen/labkeeper/v1/logbook_pb.js';
 import { csvOf } from '../audit/export';
 
@@ -24,6 +25,24 @@ export function subjectsOf(patterns: readonly string[]): string[] {
   });
   // An empty list selects all notes.
   return names.includes('') ? [] : [...new Set(names)];
+}
+
+/** Folds the commands of each restore into one item, at the place of its latest command. Every other entry is an item of its own. */
+export function foldRestores(entries: readonly LogbookEntry[]): [LogbookEntry, ...LogbookEntry[]][] {
+  const items = new Map<bigint | LogbookEntry, [LogbookEntry, ...LogbookEntry[]]>();
+  for (const entry of entries) {
+    const key = entry.restore || entry;
+    if (!items.get(key)?.push(entry)) items.set(key, [entry]);
+  }
+  return [...items.values()];
+}
+
+/** Returns the period from the start of one day to the end of another, in the chosen zone. An empty day leaves that end open. */
+export function periodOf(firstDay: string, lastDay: string): { from?: number; to?: number; error: string } {
+  const [from, last] = [parseLocalInput(firstDay), parseLocalInput(lastDay)];
+  if ((firstDay && Number.isNaN(from)) || (lastDay && Number.isNaN(last))) return { error: 'This is not a date. Choose a day.' };
+  if (from > last) return { error: 'The first day must not be after the last day.' };
+  return { ...(firstDay && { from }), ...(lastDay && { to: startOfDay(last, 1) }), error: '' };
 }
 
 /** Returns one JSON object per line. `entries` are newest first, and the result is oldest first. */

@@ -1,9 +1,10 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import type { Client } from '../../api/client';
+import { LogbookApi } from '../../api/logbook';
 import { LogbookEntrySchema } from '../../gen/labkeeper/v1/logbook_pb.js';
 import { Notes } from '../../state/notes.svelte';
-import { notesOfDevices, subjectsOf, toCsv, toJsonl } from './entries';
+import { foldRestores, notesOfDevices, periodOf, subjectsOf, toCsv, toJsonl } from './entries';
 
 const about = ['cryo/chiller-1/flow'];
 const note = create(LogbookEntrySchema, {
@@ -47,4 +48,26 @@ test('drafts and visits belong to one user, and a visit ends after ten minutes a
   expect(notes.loadDraft(0n)?.text).toBe('refilled');
   user = 'bob';
   expect(notes.loadDraft(0n)).toBeUndefined();
+});
+
+const command = (number: number, restore = 0) =>
+  create(LogbookEntrySchema, { kind: 'command', number: BigInt(number), restore: BigInt(restore) });
+
+test('each restore is one item, even with other entries between its commands', () => {
+  const items = foldRestores([command(9, 8), command(6, 2), note, command(5), command(4), command(3, 2)]);
+  expect(items.map((item) => item.map(({ number }) => Number(number)))).toEqual([[9], [6, 3], [7], [5], [4]]);
+});
+
+test('a restore is loaded whole, although it is longer than a page', async () => {
+  const pages = [[command(7, 3), command(6, 3)], [command(5, 3), command(4, 3)], [command(2)]];
+  const call = async () => ({ entries: pages.shift(), nextPageToken: 'more' });
+  const list = await new LogbookApi({ call } as unknown as Client).list({});
+  expect([list.entries.length, list.hasMore]).toEqual([4, true]);
+});
+
+test('a period includes its last day, and may be open at either end', () => {
+  expect(periodOf('2026-03-01', '2026-03-01')).toEqual({ from: Date.UTC(2026, 2, 1), to: Date.UTC(2026, 2, 2), error: '' });
+  expect(periodOf('', '2026-03-01')).toEqual({ to: Date.UTC(2026, 2, 2), error: '' });
+  expect(periodOf('2026-03-02', '2026-03-01').error).toContain('must not be after');
+  expect(periodOf('soon', '').error).toContain('not a date');
 });

@@ -19,7 +19,7 @@
 
   const { query } = $derived(page.alarms);
   const shelved = $derived(page.alarms.all.filter(({ shelf }) => shelf));
-  const title = $derived(query.data === undefined ? 'Alarms' : alarms.length > 0 ? 'Active alarms, worst first' : 'No active alarms');
+  const title = $derived(query.data === undefined ? 'Alarms' : alarms.length > 0 ? 'Active alarms' : 'No active alarms');
 </script>
 
 <Panel {title} subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}>

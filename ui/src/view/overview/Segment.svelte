@@ -45,7 +45,7 @@
       <KeyTagRow {page} {tag} {name} {device} />
       {#if tag === expandedTag}
         {#if !page.access.isRemote}<div class="past">
-            <Trend {page} {tag} unit={page.tags.readingOf(tag)?.unit ?? ''} writable={false} />
+            <Trend {page} {tag} />
           </div>{/if}
       {/if}
     {/each}

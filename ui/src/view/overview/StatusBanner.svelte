@@ -4,6 +4,7 @@
   import { isOutageAlarm } from '../../data/alarm-target';
   import type { AppState } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
+  import { showsAlarm } from '../parts/alarms-in-view';
   import Link from '../parts/Link.svelte';
   import { canOperate } from '../parts/phone';
   import PriorityMark from '../parts/PriorityMark.svelte';
@@ -31,6 +32,7 @@
     });
   });
   const alarm = $derived(page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined);
+  const alarmName = $derived(status.alarm?.alarm ?? '');
   const target = $derived(status.target);
   const hasPausedWork = $derived(page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote);
   let showsPausedWork = $state(false);
@@ -56,7 +58,7 @@
   const isSteady = $derived(canOperate(page) && !isExpanded && !comment && !page.alarms.operations.get(alarm?.alarm ?? '')?.error);
 </script>
 
-<section class="card {status.kind}" aria-label="Site status" class:steady={isSteady}>
+<section class="card {status.kind}" aria-label="Site status" class:steady={isSteady} {@attach showsAlarm(alarmName)}>
   {#if status.priority}
     <PriorityMark priority={status.priority} unacknowledged={status.alarm?.acknowledged === false} />
   {:else if status.kind === 'normal'}

@@ -133,7 +133,7 @@ describe('an alarm', () => {
       alarms: listOf(cleared, { ...WARM, alarm: 'gas/gas-1/oxygen/low', priority: 'high' }, { ...acknowledged, comments }),
     });
     expect(result.alarm?.alarm).toBe(TOO_WARM);
-    expect(result.context).toContain('Nobody has control: operators may act. ann acknowledged it at 16:22: “ramping down”');
+    expect(result.context).toContain('Not locked. ann acknowledged it at 16:22: “ramping down”');
   });
   it('that has cleared is shown until it is acknowledged', () => {
     const cleared = { ...WARM, state: 'returned', active: false, sinceUnixNs: ago(1) };

@@ -5,12 +5,12 @@
   import type { AppState } from '../../state/page.svelte';
   import type { Route } from '../route';
 
-  interface Props extends Pick<HTMLAnchorAttributes, 'class' | 'title' | 'tabindex' | 'aria-current'> {
+  interface Props extends Pick<HTMLAnchorAttributes, 'class' | 'title' | 'tabindex' | 'aria-current' | 'aria-keyshortcuts'> {
     page: AppState;
     to: Partial<Route>;
     children: Snippet;
   }
-  let { page, to, children, class: kind, title, tabindex, 'aria-current': current }: Props = $props();
+  let { page, to, children, ...attributes }: Props = $props();
 
   function onclick(event: MouseEvent) {
     // Let the browser open a new tab or window.
@@ -23,4 +23,4 @@
 <!-- The remote view has no replay and no device page. -->
 {#if page.access.isRemote && (to.past || to.page === 'devices')}
   {#if to.past}{@render children()}{/if}{:else}
-  <a href={page.address.to(to)} {onclick} class={kind} {title} {tabindex} aria-current={current}>{@render children()}</a>{/if}
+  <a href={page.address.to(to)} {onclick} {...attributes}>{@render children()}</a>{/if}

@@ -4,6 +4,7 @@
   import { type Column, layOut } from '../../data/columns';
   import { rowsInView, scrollToRow } from '../../data/window';
   import { actionOf, ROWS } from '../keys';
+  import { phone } from './phone';
 
   interface Props {
     label: string;
@@ -21,6 +22,8 @@
     cells: Snippet<[Row, ReadonlySet<Name>]>;
     /** Shown if there are no rows. */
     none: Snippet;
+    /** Makes the table as high as its rows, up to this many. By default it fills its container. */
+    rowsMax?: number;
     /** How many of the first rows stay in view while the others scroll. */
     pinned?: number;
     /** The sort column, prefixed with a minus for descending order. Clicking a heading calls `onsort`. */
@@ -40,6 +43,7 @@
     onopen,
     cells,
     none,
+    rowsMax,
     pinned = 0,
     sort,
     onsort,
@@ -47,8 +51,9 @@
     ontick,
   }: Props = $props();
 
-  /** Row heights in pixels. A normal row is large enough to touch at 200 % zoom, and a stacked row without zoom. */
+  /** Row heights in pixels. A normal row is large enough to touch at 200 % zoom, and the others without zoom. */
   const ROW_HEIGHT = 28;
+  const TOUCH_HEIGHT = 44;
   const STACKED_HEIGHT = 52;
   const HEADER_HEIGHT = 28;
   /** Width of a digit before it is measured, in pixels. */
@@ -63,7 +68,7 @@
 
   const layout = $derived(layOut(columns, width, tenDigitsWidth / 10 || DEFAULT_DIGIT_WIDTH));
   const names = $derived(new Set(layout.shown.map(({ name }) => name)));
-  const rowHeight = $derived(layout.isStacked ? STACKED_HEIGHT : ROW_HEIGHT);
+  const rowHeight = $derived(layout.isStacked ? STACKED_HEIGHT : phone.current ? TOUCH_HEIGHT : ROW_HEIGHT);
   /** Pinned rows take at most half of the height. Any others scroll. */
   const stickyRows = $derived(Math.min(pinned, Math.floor(height / 2 / rowHeight)));
   const headerHeight = $derived((layout.isStacked ? 0 : HEADER_HEIGHT) + stickyRows * rowHeight);
@@ -150,6 +155,7 @@
   bind:clientWidth={width}
   onscroll={() => (scrollTop = grid?.scrollTop ?? 0)}
   onkeydown={onKey}
+  style:min-height={rowsMax && `${headerHeight + Math.min(rowsMax, rows.length) * rowHeight + 2}px`}
   style:--tracks={layout.tracks}
   style:--row-height="{rowHeight}px"
 >

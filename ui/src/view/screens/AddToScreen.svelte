@@ -14,7 +14,7 @@
 
 {#if page.isOperable && page.screens.isSupported}
   <GuardedButton {page} call="SaveScreen" on={ANYWHERE} disabled={!tag && !card} onclick={() => (isOpen = true)}>
-    <Icon name="screen" /> Add to screen
+    <Icon name="screen" /><span class="no-phone">Add to screen</span>
   </GuardedButton>
   {#if isOpen}<AddDialog {page} {tag} {card} onclose={() => (isOpen = false)} />{/if}
 {/if}

@@ -17,6 +17,7 @@
   import { storedDraft } from './editor/draft.svelte';
   import Editor from './editor/Editor.svelte';
   import Grid from './Grid.svelte';
+  import ScreenPeriod from './ScreenPeriod.svelte';
 
   let { page, name }: { page: AppState; name: string } = $props();
 
@@ -32,7 +33,8 @@
 
   const { tab, subject } = $derived(page.address.route);
   const hasDraft = $derived(page.isOperable && tab !== 'edit' && storedDraft(page, name) !== undefined);
-  const edit = () => page.address.go({ page: 'screens', screen: name, tab: 'edit', subject: '' });
+  const hasPlots = $derived(!page.access.isRemote && stored?.screen.cards.some(({ type }) => type === 'trend' || type === 'value'));
+  const edit = () => page.address.go({ page: 'screens', screen: name, tab: 'edit', subject: '', window: '', from: '', to: '' });
 
   let panel = $state<SetpointPanel>();
   /** The element that had the focus before the panel opened. */
@@ -63,6 +65,7 @@
   {#if screens.start === name}<StatusBanner {page} />{/if}
   <div class="toolbar">
     <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
+    {#if hasPlots}<ScreenPeriod {page} />{/if}
     {#if page.isOperable}
       {#if hasDraft}<span class="quiet">You have unsaved changes.</span>{/if}
       <GuardedButton {page} call="SaveScreen" on={ANYWHERE} onclick={edit}
@@ -90,7 +93,7 @@
 
 <style>
   h2 {
-    flex: 1 1 10em;
+    flex: 1 1 7em;
   }
   .work {
     display: grid;

@@ -47,7 +47,7 @@
       {@render release(`Stay at ${live.shown?.value} ${live.shown?.unit}`, true)}
       {@render release(`Continue to ${formatSetpoint(reading.ramp.target)} ${live.shown?.unit}`, false)}
     {:else}
-      {@render release('Checked: allow writes', false)}
+      {@render release('Allow writes', false)}
     {/if}
   </div>
 {/if}

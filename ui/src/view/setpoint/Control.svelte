@@ -37,7 +37,7 @@
     <p>
       {#if query.error}<span class="quiet">As of {formatTime(query.fetchedMs)}:</span>{/if}
       {#if !control}
-        No user has control of {device}: operators may act.{page.operator.name ? '' : ' To take it, give your name at the top right.'}
+        Not locked.{page.operator.name ? '' : ' To take control, enter your name at the top right.'}
       {:else}
         <b>{isMine ? 'You have' : `${control.holder} has`}</b> control of {control.scope} until {formatTime(
           control.untilUnixMs,
@@ -69,7 +69,7 @@
         send={(id) => page.client.operations.askForControl({ id, scope: control.scope, actor })}
         {ondone}
       >
-        Ask {control.holder} for it
+        Request control
       </OperationButton>
     {:else}
       <OperationButton

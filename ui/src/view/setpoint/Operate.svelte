@@ -5,7 +5,6 @@
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, isWritable } from '../../command/entry';
   import { back, editable, kindOf, canStart, needsSelection, selectedMs } from '../../command/flow';
-  import { capitalised } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { Query } from '../../state/query.svelte';
@@ -20,6 +19,7 @@
   import SetpointForm from './SetpointForm.svelte';
   import SetpointProgress from './SetpointProgress.svelte';
   import StopButton from './StopButton.svelte';
+  import Switch from './Switch.svelte';
 
   interface Props {
     page: AppState;
@@ -80,11 +80,13 @@
   const isEnabled = $derived(isLive && !isRefused && reading !== undefined && canStart(reading, flow));
   /** The safe value can be set despite interlocks and control locks, and even if the user's grant is for another scope. */
   const safe = $derived(isRefused && isLive && reading && canStart(reading, flow) && kind !== 'action' ? config?.safe : undefined);
-  /** The opposite of a switch's current state. */
-  const oppositeState = $derived.by(() => {
+  const switchState = $derived.by(() => {
     void page.site.ms;
-    return formatSetpoint(readback() ?? reading?.setpoint?.value) === 'on' ? 'off' : 'on';
+    return isLive ? formatSetpoint(readback()) : '';
   });
+  const oppositeState = $derived(
+    (['on', 'off'].includes(switchState) ? switchState : formatSetpoint(reading?.setpoint?.value)) === 'on' ? 'off' : 'on',
+  );
 
   /** Returns the device's value, from the readback tag if the tag itself cannot be read. */
   function readback() {
@@ -151,11 +153,7 @@
 {#snippet choices()}
   <div class="buttons" title={denial}>
     {#if kind === 'switch'}
-      {#each ['on', 'off'] as state (state)}
-        <button disabled={!isEnabled} data-entry={state === oppositeState ? '' : undefined} onclick={() => propose(state)}>
-          {capitalised(reading?.labels[state === 'on' ? 1 : 0] ?? state)}
-        </button>
-      {/each}
+      <Switch labels={reading?.labels ?? {}} current={switchState} suggested={oppositeState} disabled={!isEnabled} onchoose={propose} />
     {:else if !needsInput}
       <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}>Run</button>
     {:else}

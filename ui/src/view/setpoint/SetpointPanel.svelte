@@ -1,6 +1,6 @@
 <!-- The selected tag's value, limits, controls and history. -->
 <script lang="ts">
-  import { formatRange, formatSetpoint, hasSetpoint, isWritable, describeOrigin } from '../../command/entry';
+  import { formatRange, formatSetpoint, isWritable, describeOrigin } from '../../command/entry';
   import { nameOfSetpoint } from '../../command/progress';
   import { scaleOf } from '../../data/bands';
   import { numberOf } from '../../data/store';
@@ -98,18 +98,13 @@
             {/if}
           </dl>
         {:else if !writable && page.isOperable}
-          <p class="quiet">This tag is read-only. Its segment is owned by <span class="whole">{reading.owner || 'no node'}</span>.</p>
+          <p class="quiet">This tag is read-only.</p>
         {/if}
       {/if}
     {/snippet}
     {#snippet below()}
       {#if reading?.why && shown?.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
-      {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend
-          {page}
-          {tag}
-          unit={reading.unit}
-          writable={hasSetpoint(page.config.tagOf(tag))}
-        />{/if}
+      {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend {page} {tag} />{/if}
       {#if reading}<div><AddToScreen {page} {tag} /></div>{/if}
     {/snippet}
   </Operate>
@@ -125,9 +120,6 @@
     padding: 4px 8px;
     color: var(--ink);
     overflow-wrap: anywhere;
-  }
-  .whole {
-    white-space: nowrap;
   }
   .panel {
     display: flex;

@@ -16,8 +16,9 @@
 </script>
 
 <div class="progress" data-testid="progress" data-command={flow.request.id}>
-  {#if flow.kind !== 'action'}<p>{formatSetpoint(flow.from, labels)} → <b>{formatSetpoint(flow.request.value, labels)}</b></p>{/if}
-  <Steps steps={stepsOf(hasInternals ? command : { ...command, logIndex: 0n }, flow.requestedMs, flow.isVerified)} />
+  <Steps steps={stepsOf(hasInternals ? command : { ...command, logIndex: 0n }, flow.requestedMs, flow.isVerified)}>
+    {#if flow.kind !== 'action'}{formatSetpoint(flow.from, labels)} → {formatSetpoint(flow.request.value, labels)}{/if}
+  </Steps>
   {#if error}
     <div class="error" class:final={flow.finished}>
       <p>

@@ -1,25 +1,60 @@
-<!-- A command's steps (requested, committed, written, verified) with their times, or the step at which it failed. -->
+<!-- A command's state in one line. It expands into the steps (requested, committed, written, verified) with their times. -->
 <script lang="ts">
+  import type { Snippet } from 'svelte';
   import type { Step } from '../../command/progress';
   import { formatClock } from '../../format/time';
+  import Icon from '../parts/Icon.svelte';
 
-  let { steps }: { steps: readonly Step[] } = $props();
+  /** `children` follows the state in the line. */
+  let { steps, children }: { steps: readonly Step[]; children: Snippet } = $props();
+
+  const ICONS = { done: 'check', current: 'clock', waiting: 'clock', failed: 'warning' } as const;
+  const last = $derived(steps.findLast(({ state }) => state !== 'waiting'));
+  const IN_PROGRESS: Record<string, string> = { Committed: 'Sending …', Written: 'Writing …', Verified: 'Verifying …' };
 
   const SCREEN_READER_LABELS = { done: 'done', current: 'in progress', waiting: 'not yet', failed: 'ended here' };
 </script>
 
-<ol>
-  {#each steps as { name, state, atMs, detail } (name)}
-    <li class={state} data-state={state} aria-current={state === 'current' ? 'step' : undefined}>
-      <span class="name">{name}</span><span class="sr-only">: {SCREEN_READER_LABELS[state]}</span>
-      <span class="time">{atMs === undefined ? ' ' : formatClock(atMs, true)}</span>
-      <span class="detail">{detail}</span>
-    </li>
-  {/each}
-</ol>
+<details>
+  <summary class={last?.state} title="Show the steps" data-testid="outcome">
+    <Icon name={ICONS[last?.state ?? 'waiting']} />
+    <b>{last?.state === 'current' ? IN_PROGRESS[last.name] : last?.name}</b>
+    <span>{@render children()}</span>
+    <Icon name="down" />
+  </summary>
+  <ol>
+    {#each steps as { name, state, atMs, detail } (name)}
+      <li class={state} data-state={state} aria-current={state === 'current' ? 'step' : undefined}>
+        <span class="name">{name}</span><span class="sr-only">: {SCREEN_READER_LABELS[state]}</span>
+        <span class="time">{atMs === undefined ? ' ' : formatClock(atMs, true)}</span>
+        <span class="detail">{detail}</span>
+      </li>
+    {/each}
+  </ol>
+</details>
 
 <style>
+  summary {
+    display: flex;
+    align-items: center;
+    gap: 6px;
+    min-height: 24px;
+    cursor: pointer;
+  }
+  summary span {
+    flex: 1;
+    min-width: 0;
+    color: var(--ink2);
+    overflow-wrap: anywhere;
+  }
+  summary.failed {
+    color: var(--p1);
+  }
+  [open] summary > :global(svg:last-child) {
+    rotate: 180deg;
+  }
   ol {
+    margin-top: 6px;
     display: grid;
     /* Four columns, or two below a width of 320 px, where the times would overlap. */
     grid-template-columns: repeat(auto-fit, minmax(clamp(24%, (320px - 100%) * 999, 49%), 1fr));

@@ -101,7 +101,7 @@
           <span class="about small quiet">{task.child?.mailbox ? `${task.child.mailbox.depth} waiting` : describeStrategy(task)}</span>
         </span>
         <span class="state {task.state.kind}">
-          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong">, {task.unhealthyBelow} troubled below</b>{/if}
+          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong">, {task.unhealthyBelow} failing below</b>{/if}
         </span>
         <span class="age quiet">{ageOf(task)}</span>
         <span class="restarts">{task.child ? describeRestarts(task.child) : ''}</span>

@@ -74,7 +74,7 @@
       />
       <button aria-pressed={isOnlyUnhealthy} onclick={toggleUnhealthy}>Only failing</button>
       <span class={unhealthy > 0 ? 'some' : 'quiet'}
-        >{unhealthy > 0 ? `${unhealthy} of ${tasks.length} troubled` : `${tasks.length} tasks, none troubled`}</span
+        >{unhealthy > 0 ? `${unhealthy} of ${tasks.length} failing` : `${tasks.length} tasks, none failing`}</span
       >
     </div>
     {#if shown.length > 0}
@@ -86,7 +86,7 @@
         onfold={(id, isOpen) => (folds = new Map(folds).set(id, isOpen))}
       />
     {:else}
-      <p class="none">{query.data === undefined ? 'Loading …' : isOnlyUnhealthy ? 'No such task is troubled.' : 'No task matches.'}</p>
+      <p class="none">{query.data === undefined ? 'Loading …' : isOnlyUnhealthy ? 'No matching task is failing.' : 'No task matches.'}</p>
     {/if}
   </section>
   {#if chosen}

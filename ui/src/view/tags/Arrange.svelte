@@ -18,7 +18,7 @@
       {/each}
     </select>
   </label>
-  <span class="quiet">Show if they fit:</span>
+  <span class="quiet">Optional columns:</span>
   {#each columns.filter(isOptional) as { name, title } (name)}
     <Check text={title} checked={!page.operator.hidden.includes(name)} onchange={() => page.operator.toggle('hidden', [name])} />
   {/each}

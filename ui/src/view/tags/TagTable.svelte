@@ -136,7 +136,7 @@
     bind:this={table}
   >
     {#snippet cells(id, visibleColumns)}<TagCells {page} {id} {visibleColumns} />{/snippet}
-    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}>Clear it</button>{/snippet}
+    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}>Clear the filter</button>{/snippet}
   </Table>
 </section>
 

@@ -22,7 +22,7 @@ const TEXT_DIGITS_MAX = 24;
 /** Width of the longest setpoint state, with the space before it. */
 const STATE_DIGITS = 1 + 'not verified'.length * 0.72;
 /** Width of the longest quality label, with its glyph. */
-const QUALITY_DIGITS = 2.7 + 'Garbled answer'.length * LETTER_WIDTH;
+const QUALITY_DIGITS = 2.7 + 'Invalid answer'.length * LETTER_WIDTH;
 
 export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] {
   const longest = (of: (reading: TagReading) => number) => readings.reduce((max, reading) => Math.max(max, of(reading)), 0);

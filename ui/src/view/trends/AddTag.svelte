@@ -64,7 +64,7 @@
     aria-expanded={isOpen}
     aria-controls="{idPrefix}-list"
     aria-activedescendant={matches.length > 0 ? `${idPrefix}-${activeIndex}` : undefined}
-    placeholder={isFull ? 'Ten tags are drawn' : 'Add a tag'}
+    placeholder={isFull ? 'The limit is ten tags' : 'Add a tag'}
     disabled={isFull}
     bind:value={text}
     oninput={() => ([isOpen, activeIndex, isEnterPending] = [true, 0, false])}

@@ -56,7 +56,7 @@
   <div class="day">
     <input
       type="range"
-      aria-label="Until when"
+      aria-label="End of the plot"
       aria-valuetext="until {formatZonedClock(span.to)}"
       min="0"
       max={dayMs / MINUTE}

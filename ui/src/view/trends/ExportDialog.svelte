@@ -16,9 +16,11 @@
     span: Span;
     /** The element that contains the canvases of the lanes. */
     plot: HTMLElement;
+    /** Whether it is an X–Y plot, whose canvases have their own legends. */
+    isXy: boolean;
     onclose: () => void;
   }
-  let { page, lanes, span, plot, onclose }: Props = $props();
+  let { page, lanes, span, plot, isXy, onclose }: Props = $props();
 
   const INTERVALS_MS = [0.1, 1, 10, 60, 600, 3_600, 86_400].map((seconds) => seconds * 1_000);
   /** The node's limit for a table with a column per tag. */
@@ -38,7 +40,8 @@
     const name = `${fileNameOf(tags, span)}.csv`;
     save(name, await page.client.getCsv(tags, span, everyMs > 0 ? { every: everyMs } : { points: SAMPLE_ROWS_MAX }));
   }
-  const savePng = async () => save(`${fileNameOf(tags, span)}.png`, await renderImage(lanes, [...plot.querySelectorAll('canvas')], span));
+  const savePng = async () =>
+    save(`${fileNameOf(tags, span)}.png`, await renderImage(isXy ? [] : lanes, [...plot.querySelectorAll('canvas')], span));
 </script>
 
 <FormDialog title="Export" {onclose}>

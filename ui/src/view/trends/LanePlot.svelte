@@ -3,8 +3,10 @@
   import type { Span } from '../../data/series';
   import { extentOf } from '../../data/trend';
   import { formatBound, formatTagValue } from '../../format/number';
+  import AxisZoom from './AxisZoom.svelte';
   import { Chart, type Margins, PADDING, TIME_AXIS_HEIGHT } from './chart';
   import { describeGap } from './gap-labels';
+  import type { Range } from './settings';
   import { type Curve, curvesOf, type Lane, type ValueAxis } from './value-axis';
 
   interface Props {
@@ -14,8 +16,10 @@
     hasTimes: boolean;
     formatTime: (time: number) => string;
     onpoint: (time: number) => void;
+    isCompact: boolean;
+    onrange: ((tags: readonly string[], range: Range | undefined) => void) | undefined;
   }
-  let { lane, span, margins, hasTimes, formatTime, onpoint }: Props = $props();
+  let { lane, span, margins, hasTimes, formatTime, onpoint, isCompact, onrange }: Props = $props();
 
   /** Noise around 0 makes hundreds of gaps on a logarithmic axis. All are drawn, and the longest ones can be focused. */
   const FOCUSABLE_GAPS_MAX = 30;
@@ -42,6 +46,8 @@
       .sort((a, b) => a.from - b.from),
   );
 
+  const tagsOn = ({ isRight }: ValueAxis) => lane.traces.filter(({ settings }) => !settings.isRight !== isRight).map(({ tag }) => tag);
+
   function describeCurve({ trace, rows }: Curve): string {
     const [min, max] = extentOf(rows);
     const [lowest, highest] = [min, max].map((value) => formatTagValue(value, trace, max - min));
@@ -66,6 +72,11 @@
         data-testid="gap"
         onfocus={() => onpoint((gap.from + gap.to) / 2)}
       ></button>
+    {/each}
+    {#each lane.axes as axis (axis.isRight)}
+      {#if onrange && axis.curves.length > 0 && !axis.labels}
+        <AxisZoom {axis} width={margins[axis.isRight ? 1 : 0]} {isCompact} onrange={(range) => onrange(tagsOn(axis), range)} />
+      {/if}
     {/each}
   </div>
 </div>

@@ -17,8 +17,10 @@
     current?: Snippet<[tag: string]> | undefined;
     onisolate: (tag: string, isAdditive: boolean) => void;
     onedit?: ((tag: string) => void) | undefined;
+    /** Fits the lane's axes to its data. Undefined if they follow the data already. */
+    onfit?: (() => void) | undefined;
   }
-  let { traces, at, endMs, current, onisolate, onedit }: Props = $props();
+  let { traces, at, endMs, current, onisolate, onedit, onfit }: Props = $props();
 
   const spreads = $derived(new Map(traces.map(({ tag, series }) => [tag, spreadOf(series.rows)])));
   const valueAt = (trace: PlottedTrace, time: number) =>
@@ -57,6 +59,7 @@
       {/if}
     </li>
   {/each}
+  {#if onfit}<li class="fit"><button class="ghost small" onclick={onfit}>Fit to data</button></li>{/if}
 </ul>
 
 <style>
@@ -77,6 +80,9 @@
   button {
     min-height: 24px;
     padding: 0 4px;
+  }
+  .fit {
+    margin-left: auto;
   }
   .name {
     padding: 0;

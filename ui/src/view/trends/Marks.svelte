@@ -24,7 +24,7 @@
   );
 </script>
 
-<ul aria-label="What happened">
+<ul aria-label="Events">
   {#each placed as { mark, left, labelWidth } (mark.id)}
     <li style:left="{left}%" style:max-width="{labelWidth}%">
       <button

@@ -2,10 +2,12 @@
 <script lang="ts">
   import type { Span } from '../../data/series';
   import Icon from '../parts/Icon.svelte';
+  import { phone } from '../parts/phone';
   import Tabs from '../parts/Tabs.svelte';
   import { WINDOWS } from '../windows';
   import { panned, zoomed } from './period';
   import PeriodDialog from './PeriodDialog.svelte';
+  import PeriodSelect from './PeriodSelect.svelte';
 
   interface Props {
     span: Span;
@@ -30,8 +32,9 @@
 </script>
 
 <div class="toolbar">
-  <Tabs label="How far back" options={WINDOWS.map(({ name }) => ({ name, text: name }))} chosen={windowName} onchoose={onwindow} />
-  <button onclick={() => (isTyping = true)}><Icon name="clock" />From, to</button>
+  {#if phone.current}<PeriodSelect {span} {nowMs} windowName={windowName || undefined} {onwindow} {onzoom} />{:else}
+    <Tabs label="Time range" options={WINDOWS.map(({ name }) => ({ name, text: name }))} chosen={windowName} onchoose={onwindow} />
+    <button onclick={() => (isTyping = true)}><Icon name="clock" />Custom range</button>{/if}
   <span class="steps">
     {#each STEPS as { label, icon, next } (label)}
       <button class="ghost icon" aria-label={label} title={label} disabled={isLive && icon === 'right'} onclick={() => onzoom(next())}
@@ -39,9 +42,9 @@
       >
     {/each}
   </span>
-  {#if !windowName}<button onclick={() => onzoom(undefined)}>Reset zoom</button>{/if}
+  {#if !windowName && !phone.current}<button onclick={() => onzoom(undefined)}>Reset zoom</button>{/if}
   <button class="push" class:primary={!isLive} onclick={onpause}
-    ><Icon name={isLive ? 'pause' : 'play'} />{isLive ? 'Pause' : 'Resume live'}</button
+    ><Icon name={isLive ? 'pause' : 'play'} /><span class="no-phone">{isLive ? 'Pause' : 'Resume live'}</span></button
   >
 </div>
 {#if isTyping}<PeriodDialog {span} {nowMs} onapply={onzoom} onclose={() => (isTyping = false)} />{/if}
@@ -51,7 +54,7 @@
     display: flex;
   }
   @media (max-width: 699px) {
-    .toolbar :global([aria-label='How far back'] button) {
+    .toolbar :global([aria-label='Time range'] button) {
       padding: 3px 6px;
     }
     .steps button {

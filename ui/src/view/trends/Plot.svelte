@@ -9,13 +9,14 @@
   import { DAY } from '../windows';
   import { marginsOf, TIME_AXIS_HEIGHT } from './chart';
   import { describeGap } from './gap-labels';
-  import { Gesture } from './gesture';
+  import { Gesture, wheelFactor, wheelPixels } from './gesture';
   import LanePlot from './LanePlot.svelte';
   import Legend from './Legend.svelte';
   import Marks from './Marks.svelte';
   import type { Mark } from './marks';
   import { panned, timeAt, zoomed } from './period';
-  import { curvesOf, type Lane } from './value-axis';
+  import type { Range } from './settings';
+  import { curvesOf, isFixed, type Lane } from './value-axis';
 
   interface Props {
     lanes: readonly Lane[];
@@ -27,6 +28,8 @@
     onzoom: (span: Span | undefined, isPreview?: boolean) => void;
     onisolate: (tag: string, isAdditive: boolean) => void;
     onedit?: (tag: string) => void;
+    /** Receives the new range of these tags' axis, or undefined for its default. Without it, the value axes cannot be zoomed. */
+    onrange?: (tags: readonly string[], range: Range | undefined) => void;
     /** Shows a tag's current value in the legend. */
     current?: Snippet<[tag: string]> | undefined;
     /** The line below the plot. It receives the texts of the events and gaps at the cursor. */
@@ -34,12 +37,22 @@
     /** The cursor time set by a click or a key (UTC, ms). It stays at that time while the plot scrolls. */
     pinnedMs: number | undefined;
   }
-  let { lanes, span, marks, isCompact = false, onzoom, onisolate, onedit, current, footer, pinnedMs = $bindable() }: Props = $props();
+  let {
+    lanes,
+    span,
+    marks,
+    isCompact = false,
+    onzoom,
+    onisolate,
+    onedit,
+    onrange,
+    current,
+    footer,
+    pinnedMs = $bindable(),
+  }: Props = $props();
 
   /** Number of cursor steps across the plot. Events within half a step count as being at the cursor. */
   const STEPS = 100;
-  /** Scrolling by this many pixels doubles or halves the span. One notch of a wheel is about 100 pixels. */
-  const WHEEL_PIXELS = 300;
   /** The wheel has stopped after this pause, in ms. Only then is finer data fetched. */
   const WHEEL_PAUSE_MS = 200;
 
@@ -118,12 +131,12 @@
     // A pinch on a touchpad arrives as the wheel with Ctrl.
     if (isCompact && !event.ctrlKey) return;
     event.preventDefault();
-    const pixelsPerUnit = event.deltaMode === WheelEvent.DOM_DELTA_PIXEL ? 1 : 33;
+    const pixelsPerUnit = wheelPixels(event);
     const [across, along] = [event.deltaX * pixelsPerUnit, event.deltaY * pixelsPerUnit];
     const next =
       event.shiftKey || Math.abs(across) > Math.abs(along)
         ? panned(span, (across || along) / (area?.clientWidth ?? 1))
-        : zoomed(span, 2 ** (along / WHEEL_PIXELS), positionOf(event));
+        : zoomed(span, wheelFactor(event), positionOf(event));
     onzoom(next, true);
     clearTimeout(wheelTimer);
     wheelTimer = setTimeout(() => onzoom(span), WHEEL_PAUSE_MS);
@@ -189,9 +202,26 @@
     </div>
   {/if}
   {#each lanes as lane (lane.traces.map(({ tag }) => tag).join())}
-    <Legend traces={lane.traces} at={cursor} endMs={span.to} {current} {onisolate} {onedit} />
+    {@const onfit =
+      onedit && onrange && lane.axes.some(isFixed)
+        ? () =>
+            onrange(
+              lane.traces.map(({ tag }) => tag),
+              {},
+            )
+        : undefined}
+    <Legend traces={lane.traces} at={cursor} endMs={span.to} {current} {onisolate} {onedit} {onfit} />
     {#if curvesOf(lane).length > 0}
-      <LanePlot {lane} {span} {margins} hasTimes={lane === drawn.at(-1)} {formatTime} onpoint={(time) => (hoverMs = time)} />
+      <LanePlot
+        {lane}
+        {span}
+        {margins}
+        hasTimes={lane === drawn.at(-1)}
+        {formatTime}
+        {isCompact}
+        {onrange}
+        onpoint={(time) => (hoverMs = time)}
+      />
     {/if}
   {/each}
 </div>

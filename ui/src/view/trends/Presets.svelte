@@ -2,6 +2,7 @@
 <script lang="ts">
   import { tick } from 'svelte';
   import type { AppState } from '../../state/page.svelte';
+  import Icon from '../parts/Icon.svelte';
   import Tabs from '../parts/Tabs.svelte';
 
   let { page, tags, onchoose }: { page: AppState; tags: readonly string[]; onchoose: (tags: readonly string[]) => void } = $props();
@@ -49,7 +50,9 @@
   {:else if chosen}
     <button title="Deletes this plot from this browser" onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button>
   {:else if tags.length > 0}
-    <button title="Saves this plot only in this browser" onclick={startNaming}>Save in browser</button>
+    <button title="Saves this plot only in this browser" onclick={startNaming}
+      ><Icon name="save" /><span class="no-phone">Save in browser</span></button
+    >
   {/if}
 </div>
 

@@ -1,23 +1,28 @@
-<!-- The maximum, minimum and mean of each curve over the displayed span. -->
+<!-- The maximum, minimum, mean and standard deviation of each curve over the displayed span. -->
 <script lang="ts">
   import { statsOf } from '../../data/series';
   import { formatTagValue, formatUnit } from '../../format/number';
   import { formatClock, formatDay } from '../../format/time';
+  import type { AppState } from '../../state/page.svelte';
+  import { DAY } from '../windows';
+  import Deviation from './Deviation.svelte';
   import type { PlottedTrace } from './trace';
 
   interface Props {
+    page: AppState;
     traces: readonly PlottedTrace[];
     /** Describes the time span. */
     title: string;
-    /** Whether the span is a day or more. */
-    isLong: boolean;
+    lengthMs: number;
+    /** The end of the span (UTC, ms), or undefined for now. */
+    until: number | undefined;
     /** Undefined if tags cannot be removed. */
     onremove: ((tag: string) => void) | undefined;
   }
-  let { traces, title, isLong, onremove }: Props = $props();
+  let { page, traces, title, lengthMs, until, onremove }: Props = $props();
 
   const rows = $derived(traces.map((trace) => ({ ...trace, stats: statsOf(trace.series.rows) })));
-  const formatTime = $derived(isLong ? formatDay : formatClock);
+  const formatTime = $derived(lengthMs >= DAY ? formatDay : formatClock);
 </script>
 
 {#snippet statCell(text: string, unit: string, at?: number)}
@@ -29,7 +34,11 @@
 
 <table class="card">
   <thead>
-    <tr><th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th><span class="sr-only">Remove</span></th></tr>
+    <tr
+      ><th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th
+        ><abbr title="Standard deviation of all samples, weighted by time">Std. dev.</abbr></th
+      ><th><span class="sr-only">Remove</span></th></tr
+    >
   </thead>
   <tbody>
     {#each rows as { tag, displayName, source, unit, type, labels, display, stats } (tag)}
@@ -37,14 +46,15 @@
         <th scope="row" title={tag}>{displayName} <span class="quiet">{source}</span><span class="above">, {formatUnit(unit)}</span></th>
         {#if stats}
           {@const spread = stats.highest - stats.lowest}
+          {@const isCode = type !== 'bool' && labels[stats.highest] !== undefined && labels[stats.lowest] !== undefined}
           {@render statCell(formatTagValue(stats.highest, { type, labels, display }, spread), unit, stats.highestAt)}
           {@render statCell(formatTagValue(stats.lowest, { type, labels, display }, spread), unit, stats.lowestAt)}
           <!-- Codes have no mean. The mean of a bool is the fraction of the time in which it was true. -->
-          {@render statCell(
-            formatTagValue(type !== 'bool' && labels[stats.highest] && labels[stats.lowest] ? NaN : stats.mean, { display }, spread),
-            unit,
-          )}
-        {:else}<td colspan="3" class="quiet">no data in this span</td>{/if}
+          {@render statCell(formatTagValue(isCode ? NaN : stats.mean, { display }, spread), unit)}
+          <td
+            >{#if isCode || type === 'bool' || page.access.isRemote}—{:else}<Deviation {page} {tag} {lengthMs} {until} />{/if}</td
+          >
+        {:else}<td colspan="4" class="quiet">no data in this span</td>{/if}
         <td class="away"
           >{#if onremove}<button title="Remove from the plot" aria-label="Hide {displayName} of {source}" onclick={() => onremove(tag)}
               >×</button
@@ -82,6 +92,9 @@
   td span {
     white-space: nowrap;
   }
+  abbr {
+    text-decoration: none;
+  }
   .above {
     display: none;
   }
@@ -98,7 +111,7 @@
   @media (max-width: 699px) {
     tr {
       display: grid;
-      grid-template-columns: 1fr 1fr 1fr;
+      grid-template-columns: repeat(4, 1fr);
       padding: 2px 0;
     }
     th:first-child {
@@ -122,11 +135,11 @@
     thead th:not(:first-child) {
       padding-left: 0;
     }
-    td > span {
+    td > :global(span) {
       display: block;
     }
-    /* Three values with their units do not fit on one line. */
-    .beside {
+    /* Four values with their units do not fit on one line. */
+    td :global(.beside) {
       display: none;
     }
     .above {

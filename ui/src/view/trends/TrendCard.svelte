@@ -1,145 +1,20 @@
-<!-- The plot of a screen's trend card. It is redrawn only when it has scrolled by a pixel, or when its history has been fetched again. -->
+<!-- The plot of a screen's trend card. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
-  import { hasSetpoint } from '../../command/entry';
-  import type { Span } from '../../data/series';
   import type { Card } from '../../gen/labkeeper/v1/screen_pb.js';
-  import { watchNotes } from '../../state/notes.svelte';
   import type { AppState } from '../../state/page.svelte';
-  import Link from '../parts/Link.svelte';
-  import CurrentValue from './CurrentValue.svelte';
-  import { lanesOf, TRACES_MAX, withIsolated } from './lanes';
-  import { marksInSpan, noteMarks } from './marks';
-  import NoteButton from './NoteButton.svelte';
-  import { limited, windowOfLength, zoomRoute } from './period';
-  import Plot from './Plot.svelte';
-  import { formatTraces, parseTraces, settingsOfCard } from './settings';
-  import { traceOf } from './trace';
-  import { laneOf } from './value-axis';
+  import PagePlot from './PagePlot.svelte';
+  import { formatTraces, settingsOfCard } from './settings';
 
   let { page, card }: { page: AppState; card: Card } = $props();
-
-  const feed = untrack(() => page.trends.createFeed());
-  let width = $state(0);
-  let zoom = $state.raw<Span>();
-  let preview = $state.raw<Span>();
-  let pinnedMs = $state.raw<number>();
-
-  // These are strings and numbers, so that nothing is fetched again if an equal card replaces this one.
-  const configured = $derived(formatTraces(card.traces.map(settingsOfCard)));
-  const windowMs = $derived((card.windowS || 600) * 1_000);
-  let settings = $derived(parseTraces(configured));
-  const tagList = $derived(
-    settings
-      .slice(0, TRACES_MAX)
-      .map(({ tag }) => tag)
-      .join(),
-  );
-  const tags = $derived(tagList.split(',').filter(Boolean));
-
-  const lengthMs = $derived(zoom ? zoom.to - zoom.from : windowMs);
-  const until = $derived(zoom?.to ?? page.replayMs);
-  const fetchedSpan = $derived.by(() => {
-    const to = until ?? (feed.now || page.site.live());
-    return { from: to - lengthMs, to };
-  });
-  const span = $derived(preview ?? fetchedSpan);
-
-  $effect(() => {
-    feed.stepMs = lengthMs / (width || 300);
-  });
-  $effect(() => page.tags.subscribe(tags));
-  $effect(() => {
-    const request = { tags: tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) })), lengthMs, until };
-    return untrack(() => feed.follow(request));
-  });
-
-  const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)));
-  const lanes = $derived(lanesOf(traces, false).map(laneOf));
-
-  const notes = watchNotes(
-    untrack(() => page),
-    () => ({ tags, ...fetchedSpan }),
-  );
-  const marks = $derived(marksInSpan(noteMarks(notes.marks), span));
-
-  /** A cursor that was left behind would keep old values in the legend. */
-  function onfocusout({ currentTarget, relatedTarget }: FocusEvent & { currentTarget: HTMLElement }) {
-    if (!currentTarget.contains(relatedTarget as Node | null) && !currentTarget.querySelector('dialog')) pinnedMs = undefined;
-  }
-
-  function onzoom(next: Span | undefined, isPreview = false) {
-    preview = next && limited(next, page.site.live());
-    if (!isPreview) [zoom, preview] = [preview, undefined];
-  }
-
-  /** The same plot on the trends page, which would give each trace its own lane by default. */
-  const route = $derived({
-    page: 'trends',
-    subject: formatTraces(lanes.flatMap((lane, i) => lane.traces.map((trace) => ({ ...trace.settings, lane: i + 1 })))),
-    window: windowOfLength(windowMs).name,
-    ...zoomRoute(zoom),
-  });
-  const notice = $derived.by(() => {
-    if (feed.error) return 'Could not load the history. Retrying.';
-    if (settings.length > TRACES_MAX) return `Only the first ${TRACES_MAX} tags are drawn.`;
-    return page.access.isRemote ? 'This view has no history.' : '';
-  });
 </script>
 
-{#snippet current(tag: string)}<CurrentValue {page} {tag} />{/snippet}
-
-<div class="trend" data-testid="trend-card" bind:clientWidth={width} {onfocusout}>
-  <Plot
-    {lanes}
-    {span}
-    {marks}
-    isCompact
-    {onzoom}
-    onisolate={(tag, isAdditive) => (settings = withIsolated(settings, tag, isAdditive))}
-    current={zoom ? undefined : current}
-    bind:pinnedMs
-  >
-    {#snippet footer(atCursor)}
-      <div class="footer small quiet">
-        <span class:error={feed.error} title={atCursor}
-          >{atCursor || notice || (zoom ? 'Paused' : `The last ${windowOfLength(windowMs).text}`)}</span
-        >
-        {#if zoom}<button class="ghost" onclick={() => onzoom(undefined)}>Reset zoom</button>{/if}
-        {#if pinnedMs !== undefined}<NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} />{/if}
-        <Link {page} to={route}>Open in Trends</Link>
-      </div>
-    {/snippet}
-  </Plot>
+<div data-testid="trend-card">
+  <PagePlot {page} subject={formatTraces(card.traces.map(settingsOfCard))} defaultMs={(card.windowS || 600) * 1_000} />
 </div>
 
 <style>
-  .trend {
+  div {
     flex: 1;
-    min-width: 0;
     display: flex;
-    flex-direction: column;
-  }
-  .footer {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    gap: 0 8px;
-    min-height: 28px;
-  }
-  /* The text stays on one line, so that the screen does not move under the pointer. */
-  span {
-    flex: 1;
-    min-width: 0;
-    overflow: hidden;
-    white-space: nowrap;
-    text-overflow: ellipsis;
-  }
-  button {
-    min-height: 24px;
-    padding-block: 0;
-  }
-  .error {
-    color: var(--bad);
   }
 </style>

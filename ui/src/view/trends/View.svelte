@@ -1,12 +1,12 @@
 <!-- The trends page: up to ten tags as curves, live or for any past span, with events and statistics. -->
 <script lang="ts" module>
-  import { TRENDS } from '../keys';
+  import { TRENDS, VALUE_AXIS } from '../keys';
 
   export const title = 'Trends';
   export const digit = 4;
   export const audience = 'viewers';
   export const replay = 'own';
-  export const keys = [TRENDS];
+  export const keys = [TRENDS, VALUE_AXIS];
 </script>
 
 <script lang="ts">
@@ -24,8 +24,8 @@
   import Icon from '../parts/Icon.svelte';
   import { formatUrlTime } from '../route';
   import AddToScreen from '../screens/AddToScreen.svelte';
-  import { DAY } from '../windows';
   import AddTag from './AddTag.svelte';
+  import Against from './Against.svelte';
   import AxisDialog from './AxisDialog.svelte';
   import { cardOf } from './card';
   import Day from './Day.svelte';
@@ -61,6 +61,8 @@
   /** A live plot scrolls by one pixel of a wide screen, but at least once a second, because its legend shows the current values. */
   const PIXELS = 1_000;
   const STEP_MS_MAX = 1_000;
+  /** Rows per tag in an X–Y plot. Means would hide the scatter, and this covers an hour of one sample per second. */
+  const XY_POINTS = 4_000;
 
   const { client, timer, trends } = untrack(() => page);
   const { feed } = trends;
@@ -84,6 +86,7 @@
       .join(),
   );
   const tags = $derived(tagList.split(',').filter(Boolean));
+  const isXy = $derived(route.tab === 'xy' && tags.length > 1);
   const timeWindow = $derived(parseWindow(route.window));
   const zoom = $derived(zoomOf(route));
   const lengthMs = $derived(zoom ? zoom.to - zoom.from : timeWindow.ms);
@@ -116,7 +119,8 @@
   $effect(() => page.tags.subscribe(tags));
   $effect(() => {
     feed.stepMs = Math.min(STEP_MS_MAX, lengthMs / PIXELS);
-    const request = { tags: tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) })), lengthMs, until };
+    const followed = tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) }));
+    const request = { tags: followed, lengthMs, until, points: isXy ? XY_POINTS : undefined };
     return untrack(() => feed.follow(request));
   });
   const alarmJournal = new Journal(client.listAlarmJournal);
@@ -209,8 +213,16 @@
   <Presets {page} tags={formatTraces(settings).split(',').filter(Boolean)} onchoose={(saved) => show(parseTraces(saved.join()))} />
   {#if tags.length > 0}
     <span class="push"></span>
-    <AddToScreen {page} card={cardOf(lanes, lengthMs)} />
-    <button onclick={() => (isExporting = true)}><Icon name="download" />Export</button>
+    {#if tags.length > 1}
+      <button
+        aria-pressed={isXy}
+        class:primary={isXy}
+        title="Plot one tag against another"
+        onclick={() => page.address.go({ tab: isXy ? '' : 'xy' })}>X–Y</button
+      >
+    {/if}
+    {#if !isXy}<AddToScreen {page} card={cardOf(lanes, lengthMs)} />{/if}
+    <button onclick={() => (isExporting = true)}><Icon name="download" /><span class="no-phone">Export</span></button>
   {/if}
 </div>
 
@@ -227,19 +239,29 @@
       onpause={pause}
       {onzoom}
     />
-    <Plot
-      {lanes}
-      {span}
-      {marks}
-      {onzoom}
-      onisolate={(tag, isAdditive) => show(withIsolated(settings, tag, isAdditive))}
-      onedit={(tag) => (editedTag = tag)}
-      bind:pinnedMs
-    >
-      {#snippet footer(atCursor)}<div class="toolbar footer">
-          <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={noteMs} />
-        </div>{/snippet}
-    </Plot>
+    {#if isXy}
+      <Against
+        {traces}
+        intervalMs={Math.max(...tags.map((tag) => feed.history.get(tag)?.intervalMs ?? 0))}
+        onchoose={(tag) => show([...settings.filter((each) => each.tag === tag), ...without(tag)])}
+      />
+      {#if feed.error}<p class="error-text" role="status">Could not load the history. Retrying.</p>{/if}
+    {:else}
+      <Plot
+        {lanes}
+        {span}
+        {marks}
+        {onzoom}
+        onisolate={(tag, isAdditive) => show(withIsolated(settings, tag, isAdditive))}
+        onedit={(tag) => (editedTag = tag)}
+        onrange={(changed, range) => show(settings.map((each) => (changed.includes(each.tag) ? { ...each, range } : each)))}
+        bind:pinnedMs
+      >
+        {#snippet footer(atCursor)}<div class="toolbar footer">
+            <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={noteMs} />
+          </div>{/snippet}
+      </Plot>
+    {/if}
   </section>
   {#if editedTag}
     <AxisDialog
@@ -249,7 +271,7 @@
       onclose={() => (editedTag = '')}
     />
   {/if}
-  {#if isExporting && plot}<ExportDialog {page} {lanes} {span} {plot} onclose={() => (isExporting = false)} />{/if}
+  {#if isExporting && plot}<ExportDialog {page} {lanes} {span} {plot} {isXy} onclose={() => (isExporting = false)} />{/if}
   {#if page.access.isRemote}
     <p class="quiet small">This view has no history: a curve starts when it is added.</p>
   {:else if events.error}
@@ -260,12 +282,14 @@
     <p class="quiet small">Before {formatDate(events.data.completeSinceMs)}, commands and takeovers may be missing.</p>
   {/if}
   {#if overflow.length > 0}
-    <p class="card" role="status">No room for {overflow.map(({ tag }) => tag).join(', ')}: the limit is ten tags.</p>
+    <p class="card" role="status">Not shown: {overflow.map(({ tag }) => tag).join(', ')}. The limit is ten tags.</p>
   {/if}
   <Statistics
+    {page}
     traces={laneTraces.flat()}
     title={rangeText}
-    isLong={lengthMs >= DAY}
+    {lengthMs}
+    {until}
     onremove={page.isOperable || page.access.isRemote ? (tag) => show(without(tag)) : undefined}
   />
 {/if}

@@ -43,7 +43,8 @@ export function renderImage(lanes: readonly Lane[], canvases: readonly HTMLCanva
   };
   write(`${formatDate(span.from)} to ${formatDate(span.to)}`, MARGIN);
   y += 1.5 * LINE;
-  drawn.forEach((lane, i) => {
+  canvases.forEach((canvas, i) => {
+    const lane = drawn[i] ?? { traces: [], axes: [] };
     for (const { trace, index } of curvesOf(lane)) {
       const { displayName, tag, unit, settings } = trace;
       context.fillStyle = resolveColour(hueOf(index));
@@ -52,9 +53,8 @@ export function renderImage(lanes: readonly Lane[], canvases: readonly HTMLCanva
       write([`${displayName} (${tag})`, formatUnit(unit), settings.isRight && 'right axis'].filter(Boolean).join(', '), MARGIN + 22);
       y += LINE;
     }
-    const canvas = canvases[i];
-    if (canvas) context.drawImage(canvas, MARGIN, y, canvas.clientWidth, canvas.clientHeight);
-    y += canvas?.clientHeight ?? 0;
+    context.drawImage(canvas, MARGIN, y, canvas.clientWidth, canvas.clientHeight);
+    y += canvas.clientHeight;
   });
   return new Promise((resolve, reject) => image.toBlob((blob) => (blob ? resolve(blob) : reject(new Error('The image is too large.')))));
 }

@@ -7,7 +7,19 @@ import type { Span } from '../../data/series';
 import { panned, timeAt, zoomed } from './period';
 
 /** A pointer must move this many pixels to start a drag. A click on a touchpad moves it by a few. */
-const DRAG_PIXELS_MIN = 6;
+export const DRAG_PIXELS_MIN = 6;
+/** Scrolling by this many pixels doubles or halves a range. One notch of a wheel is about 100 pixels. */
+const WHEEL_PIXELS = 300;
+
+/** Returns the pixels for each unit of a wheel event. Some browsers count lines. */
+export function wheelPixels({ deltaMode }: Pick<WheelEvent, 'deltaMode'>): number {
+  return deltaMode === 0 ? 1 : 33;
+}
+
+/** Returns the factor by which a wheel event lengthens a range. */
+export function wheelFactor(event: Pick<WheelEvent, 'deltaMode' | 'deltaY'>): number {
+  return 2 ** ((event.deltaY * wheelPixels(event)) / WHEEL_PIXELS);
+}
 
 export class Gesture {
   /** The span to show while the user pans or pinches. */

@@ -35,6 +35,13 @@ export function zoomOf({ from = '', to = '' }: Pick<Route, 'from' | 'to'>): Span
   return span.from >= 0 && span.from < span.to ? limited(span, Infinity) : undefined;
 }
 
+/** Returns the length of the period that a route has chosen for all plots of its page, or else `defaultMs`. */
+export function lengthOf(route: Pick<Route, 'window' | 'from' | 'to'>, defaultMs: number): number {
+  const zoom = zoomOf(route);
+  if (zoom) return zoom.to - zoom.from;
+  return route.window ? parseWindow(route.window).ms : defaultMs;
+}
+
 /** Returns the route's fields for a zoomed span, or those that end the zoom. Milliseconds are kept only where they are visible. */
 export function zoomRoute(span: Span | undefined): Pick<Route, 'from' | 'to'> {
   if (!span) return { from: '', to: '' };

@@ -50,6 +50,11 @@ export function curvesOf({ axes }: Lane): Curve[] {
   return axes.flatMap(({ curves }) => curves);
 }
 
+/** Checks whether an end of an axis does not follow the data. */
+export function isFixed({ range }: ValueAxis): boolean {
+  return (range.min ?? range.max) !== undefined;
+}
+
 function valueAxisOf(own: readonly PlottedTrace[], lane: readonly PlottedTrace[], isRight: boolean): ValueAxis {
   const isLog = own.flatMap(({ settings }) => settings.isLog ?? [])[0] ?? own.some(({ display }) => display?.log);
   const range = usableRange(own.flatMap(({ settings }) => settings.range ?? [])[0] ?? displayRange(own), isLog);

@@ -28,7 +28,7 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
         Ok(Quality::BadNotYetRead) => ("Not read yet", false),
         Ok(Quality::BadCommFailure) => ("No connection", false),
         Ok(Quality::BadTimeout) => ("No answer", false),
-        Ok(Quality::BadProtocol) => ("Garbled answer", false),
+        Ok(Quality::BadProtocol) => ("Invalid answer", false),
         Ok(Quality::BadDeviceError) => ("Device error", false),
         Ok(Quality::BadConfiguration) => ("Misconfigured", false),
         Ok(Quality::BadNotOwned) => ("No owner", false),

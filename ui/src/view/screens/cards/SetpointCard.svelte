@@ -74,7 +74,7 @@
   .operate > :global(section > .buttons) {
     margin-top: auto;
   }
-  .operate > :global(section > .buttons > button) {
+  .operate > :global(section > .buttons > *) {
     flex: 1;
     white-space: normal;
   }

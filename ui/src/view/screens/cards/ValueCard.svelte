@@ -9,6 +9,7 @@
   import Curve from '../../parts/Curve.svelte';
   import Indicator from '../../parts/Indicator.svelte';
   import { LiveTag } from '../../parts/live.svelte';
+  import { lengthOf, windowOfLength, zoomOf } from '../../trends/period';
   import { canPlot } from '../cards';
   import Reading from './Reading.svelte';
 
@@ -18,6 +19,8 @@
   /** The curve is about 250 pixels long and moves one pixel in two seconds, so a slow refresh is enough. */
   const POINTS = 120;
   const EVERY_MS = 10_000;
+  /** A longer curve is fetched once for each of its points, but at least this often. */
+  const EVERY_MS_MAX = 300_000;
 
   // This is a separate derived value so that the subscription and the curve are kept when another field of the card changes.
   const path = $derived(tag);
@@ -28,14 +31,17 @@
   const config = $derived(page.config.tagOf(path));
   const scale = $derived(page.config.scaleOf(path));
   const hasCurve = $derived(canPlot(config) && config?.type !== 'bool' && !page.access.isRemote);
+  const lengthMs = $derived(lengthOf(page.address.route, SPAN_MS));
+  const until = $derived(zoomOf(page.address.route)?.to);
+  const period = $derived(until === undefined ? windowOfLength(lengthMs).name : 'Zoomed');
   const query = $derived.by(() => {
-    const queried = path;
+    const [queried, length, end] = [path, lengthMs, until];
     const fetchData = async () => {
-      const to = page.site.live();
-      const span = { from: to - SPAN_MS, to };
+      const to = end ?? page.site.live();
+      const span = { from: to - length, to };
       return curve(await page.client.getHistory(queried, span, POINTS), span);
     };
-    return new Query(fetchData, page.timer, EVERY_MS);
+    return new Query(fetchData, page.timer, Math.max(EVERY_MS, Math.min(EVERY_MS_MAX, length / POINTS)));
   });
   $effect(() => (hasCurve ? query.start() : undefined));
 
@@ -54,9 +60,9 @@
 {:else if hasCurve}
   <div class="history">
     <div class="curve">
-      {#if drawn}<Curve curve={drawn} label="The last 10 min: {range}" />{/if}
+      {#if drawn}<Curve curve={drawn} label="{until === undefined ? 'The last ' : ''}{period}: {range}" />{/if}
     </div>
-    <p class="quiet small"><span>10 min</span> {drawn ? range : query.error ? 'Not loaded' : query.data ? 'No data' : ''}</p>
+    <p class="quiet small"><span>{period}</span> {drawn ? range : query.error ? 'Not loaded' : query.data ? 'No data' : ''}</p>
   </div>
 {/if}
 
