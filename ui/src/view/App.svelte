@@ -99,7 +99,7 @@
           {/key}
         {/if}
       </main>
-      <div class="status-bar" class:reserved={hasAlarmLine && canOperate(page)}>
+      <div class="status-bar" class:operable={canOperate(page)} class:reserved={hasAlarmLine && canOperate(page)}>
         <div class="notices"><NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} /></div>
         {#if hasAlarmLine}<AlarmLine {page} isReplay={replayMs !== undefined} />{/if}
       </div>
@@ -180,9 +180,16 @@
   }
   @media (max-width: 699px) {
     .status-bar {
+      flex-direction: column;
+    }
+    /* Where no device can be operated, the small screen is not spent on an empty row. */
+    .notices {
+      min-height: 0;
+    }
+    .operable {
       flex-direction: column-reverse;
     }
-    .notices {
+    .operable .notices {
       min-height: 44px;
     }
     /* The alarm line has its own row, which is reserved where devices can be operated. */

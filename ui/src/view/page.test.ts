@@ -556,7 +556,7 @@ describe('the keys', () => {
     await open();
     press(document.body, '?');
     const listed = document.querySelector('dialog[open]')?.textContent?.replace(/\s+/g, ' ');
-    for (const line of ['0 to 9 go to a page: 1\u00a0Overview, 2\u00a0Devices', '↓j next row', 'Ctrl+Enter write the reviewed value'])
+    for (const line of ['0 to 9 go to a page: 1 Overview, 2 Devices', '↓j next row', 'Ctrl+Enter write the reviewed value'])
       expect(listed).toContain(line);
   });
 });

@@ -111,11 +111,6 @@
       value={route.filter}
       oninput={(event) => page.address.go({ filter: event.currentTarget.value })}
     />
-    <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
-    <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
-    <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
-      <Icon name="download" />JSON lines
-    </button>
     <AddNote {page} about={about.filter((path) => path.includes('/'))} primary />
   </div>
   <div class="toolbar">
@@ -130,6 +125,13 @@
         About {about.join(', ')}<Icon name="close" />
       </button>
     {/if}
+    <span class="push">
+      <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
+      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
+      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
+        <Icon name="download" />JSON lines
+      </button>
+    </span>
   </div>
   {#if exportError}<p class="error-text" role="alert">The export failed: {exportError}</p>{/if}
   {#if period.error}<p class="error-text" role="alert">{period.error}</p>{:else}
@@ -176,13 +178,14 @@
     display: flex;
     flex-direction: column;
     gap: 8px;
-    width: min(100%, 920px);
+    width: min(100%, 1040px);
     margin: 0 auto;
   }
   [type='search'] {
-    flex: 1 1 280px;
+    flex: 1 1 160px;
   }
   .days,
+  .push,
   label {
     display: flex;
     align-items: center;
