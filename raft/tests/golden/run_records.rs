@@ -2,7 +2,9 @@
 
 use crate::file;
 use labkeeper_machine::access::{AuthenticatedCaller, Authentication};
-use labkeeper_machine::run_records::{Parameter, Parameters, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState};
+use labkeeper_machine::run_records::{
+    Parameter, Parameters, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState,
+};
 use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::{CommandId, Name, Timestamp, Value, msg};
 use labkeeper_raft::codec::{command, levels, snapshot};
@@ -61,8 +63,7 @@ fn snapshot_contains_the_records_and_the_queues() {
         rows: 6,
     };
     let mut run_records = RunRecords::new(9, [record, RunRecord::new(8, CommandId([0; 16]), Timestamp(1))]);
-    let queue =
-        RunQueue { current: Some(7), waiting: vec![8], pause: Some(msg!(queue_restored)), last_start: Some(CommandId([2; 16])) };
+    let queue = RunQueue { current: Some(7), waiting: vec![8], pause: Some(msg!(queue_restored)), last_start: Some(CommandId([2; 16])) };
     run_records.queues.insert(anneal(), queue);
     run_records.deadlines.insert(8, Timestamp(10));
     let dump = Dump { feature_level: FeatureLevel::Four, run_records, ..Dump::default() };

@@ -142,6 +142,14 @@ impl RunRecord {
         }
     }
 
+    /// Returns the target of the run's audit entries, which decides the area whose operators may read them.
+    fn audit_target(&self) -> String {
+        match self.access_target(SYSTEM_ACTOR) {
+            AccessTarget::Scope(scope) => scope.to_string(),
+            AccessTarget::Anywhere | AccessTarget::Site => "site".to_owned(),
+        }
+    }
+
     fn bytes(&self) -> usize {
         let texts = [self.label.as_str(), &self.user, &self.reason, &self.code, self.message.as_stored(), &self.warning];
         RECORD_OVERHEAD_BYTES + texts.iter().map(|text| text.len()).sum::<usize>() + parameters::bytes(&self.parameters)
@@ -267,10 +275,6 @@ impl RunRecords {
     }
 }
 
-fn audit_target(id: u64) -> String {
-    format!("run {id}")
-}
-
 impl Machine {
     #[must_use]
     pub const fn run_records(&self) -> &RunRecords {
@@ -286,9 +290,9 @@ impl Machine {
     fn add_run_record(&mut self, record: RunRecord, effects: &mut Vec<Effect>) {
         self.run_records.insert(record);
         while self.run_records.is_above(100) {
-            let Some(oldest) = self.run_records.iter().find(|record| record.state.has_ended()).map(|record| record.id) else { break };
-            self.run_records.remove(oldest);
-            self.audit_run(oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
+            let Some(oldest) = self.run_records.iter().find(|record| record.state.has_ended()).cloned() else { break };
+            self.run_records.remove(oldest.id);
+            self.audit_run(&oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
         }
         self.update_runs_full_alarm(effects);
     }
@@ -302,16 +306,16 @@ impl Machine {
 
     /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has already ended.
     fn end_run(&mut self, id: u64, state: RunState, message: Message, by: (&str, &str)) {
-        let Some(record) = self.run_record(id).filter(|record| !record.state.has_ended()) else { return };
-        if let Some(program) = record.program.clone() {
-            let queue = self.run_records.queue_mut(&program);
+        let Some(record) = self.run_record(id).filter(|record| !record.state.has_ended()).cloned() else { return };
+        if let Some(program) = &record.program {
+            let queue = self.run_records.queue_mut(program);
             queue.waiting.retain(|waiting| *waiting != id);
             queue.current = queue.current.filter(|current| *current != id);
         }
         self.run_records.deadlines.remove(&id);
         let (message, now) = (self.stored(message, DETAIL_LEN_MAX), self.time);
         let separator = if message.as_stored().is_empty() { "" } else { ": " };
-        self.audit_run(id, joined!(state.as_str(), separator, message), by);
+        self.audit_run(&record, joined!(state.as_str(), separator, message), by);
         self.run_records.update(id, |record| {
             record.state = state;
             record.message = message;
@@ -320,8 +324,9 @@ impl Machine {
         });
     }
 
-    fn audit_run(&mut self, id: u64, detail: Message, (actor, reason): (&str, &str)) {
-        self.write_audit(AuditEvent { actor, action: "run", target: &audit_target(id), detail, reason });
+    fn audit_run(&mut self, record: &RunRecord, event: Message, (actor, reason): (&str, &str)) {
+        let detail = msg!(run_event, record.id, event);
+        self.write_audit(AuditEvent { actor, action: "run", target: &record.audit_target(), detail, reason });
     }
 
     /// Fails the runs whose clients have stopped reporting.

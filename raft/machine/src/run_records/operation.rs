@@ -1,7 +1,7 @@
 //! Authorizes and executes the requests that start, change and delete runs. `run_record.proto` describes their fields.
 
 use super::parameters::{self, Parameters};
-use super::{RunRecord, RunState, audit_target};
+use super::{RunRecord, RunState};
 use crate::access::Identity;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
@@ -111,10 +111,10 @@ impl RunOp {
     pub(crate) fn audit_fields(&self) -> (&'static str, String, &'static str) {
         let (target, verb) = match self {
             Self::Start(start) => (start.program.as_ref().map_or_else(|| "site".to_owned(), |name| format!("device/{name}")), "start"),
-            Self::Stop { id } => (audit_target(*id), "stop"),
-            Self::Edit(edit) => (audit_target(edit.id), "edit"),
+            Self::Stop { id } => (format!("run {id}"), "stop"),
+            Self::Edit(edit) => (format!("run {}", edit.id), "edit"),
             Self::SetPaused { program, paused } => (format!("device/{program}"), if *paused { "pause" } else { "resume" }),
-            Self::Report(report) => (audit_target(report.id), "report"),
+            Self::Report(report) => (format!("run {}", report.id), "report"),
             Self::Delete { .. } => ("site".to_owned(), "delete"),
         };
         ("run", target, verb)
@@ -268,7 +268,7 @@ impl Machine {
         let executor = record.program.as_ref().map_or_else(|| msg!(run_by_client), |program| program.as_str().into());
         let separator = if record.parameters.is_empty() { "" } else { ": " };
         let parameters = format!("{separator}{}", parameters::describe(&record.parameters));
-        self.audit_run(record.id, msg!(run_requested, text::quoted(&record.label), executor, parameters), (&record.user, &record.reason));
+        self.audit_run(record, msg!(run_requested, text::quoted(&record.label), executor, parameters), (&record.user, &record.reason));
     }
 
     fn stop_run(&mut self, id: u64, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
@@ -309,7 +309,8 @@ impl Machine {
         }
         let [before, after] =
             [&*record, &edited].map(|run| format!("{} {}", text::quoted(&run.label), parameters::describe(&run.parameters)));
-        let event = AuditEvent { actor: &origin.actor, action: "run", target: &audit_target(edit.id), detail, reason: &origin.reason };
+        let detail = msg!(run_event, edit.id, detail);
+        let event = AuditEvent { actor: &origin.actor, action: "run", target: &record.audit_target(), detail, reason: &origin.reason };
         self.audit_change(event, before.trim_end(), after.trim_end());
         self.run_records.insert(edited);
         Ok(())
@@ -340,7 +341,7 @@ impl Machine {
         for id in self.run_records.queue_mut(program).waiting.clone() {
             if let Some(record) = self.run_record(id).filter(|record| self.authorize_queued_run(program, record).is_err()) {
                 let mut record = RunRecord::clone(record);
-                self.audit_run(id, msg!(run_taken_over, record.user), (actor, reason));
+                self.audit_run(&record, msg!(run_taken_over, record.user), (actor, reason));
                 self.take_over_run(&mut record, actor);
                 self.run_records.insert(record);
             }
@@ -399,7 +400,7 @@ impl Machine {
         }
         for id in ids {
             if let Some(record) = self.run_records.remove(*id) {
-                self.audit_run(*id, msg!(run_deleted, text::quoted(&record.label)), (&origin.actor, &origin.reason));
+                self.audit_run(&record, msg!(run_deleted, text::quoted(&record.label)), (&origin.actor, &origin.reason));
             }
         }
         self.update_runs_full_alarm(effects);

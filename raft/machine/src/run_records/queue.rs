@@ -49,7 +49,7 @@ impl Machine {
     /// Fails if the device is not a program, or if the site's feature level or the program's runtime is too old.
     pub fn check_takes_requests(&self, program: &Name) -> Result<(), Rejection> {
         self.check_has_run_records()?;
-        if self.program_spec(program)?.tags.contains_key(RECORD_TAG) {
+        if self.program_spec(program)?.tags.get(RECORD_TAG).is_some_and(|tag| !tag.access.is_writable()) {
             return Ok(());
         }
         Err(Rejection::new(ErrorCode::UnknownTag, msg!(record_tag_missing, program)))

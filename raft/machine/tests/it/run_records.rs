@@ -3,11 +3,13 @@
 use labkeeper_machine::access::{AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest};
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::run_records::RunState::{Cancelled, Done, Failed, Queued, Running, Starting, Stopped};
-use labkeeper_machine::run_records::{Parameter, Parameters, RUN_RECORDS_MAX, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState};
+use labkeeper_machine::run_records::{
+    Parameter, Parameters, RUN_RECORDS_MAX, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState,
+};
 use labkeeper_machine::runs::{RunAppend, RunEnd};
 use labkeeper_machine::{
-    ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Recovery, RecoverySource, RequestOrigin, SelectionRequest,
-    SetpointRequest,
+    ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Recovery, RecoverySource, RequestOrigin,
+    SelectionRequest, SetpointRequest,
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::site::{Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType};
@@ -140,7 +142,14 @@ impl Lab {
     fn set(&mut self, tag: &str, value: Value) -> Result<(), ErrorCode> {
         let id = CommandId((u128::from(self.machine.applied()) + 1).to_be_bytes());
         let deadline = self.now.saturating_add(MINUTE);
-        self.request(Operation::Setpoint(SetpointRequest { id, tag: path(tag), value, expected_revision: None, deadline, ramp_per_s: None }))?;
+        self.request(Operation::Setpoint(SetpointRequest {
+            id,
+            tag: path(tag),
+            value,
+            expected_revision: None,
+            deadline,
+            ramp_per_s: None,
+        }))?;
         self.machine.command(&id).and_then(|command| Some(command.error.as_ref()?.0)).map_or(Ok(()), Err)
     }
 
@@ -194,13 +203,16 @@ impl Lab {
     fn add_users(&mut self) {
         self.apply(LogCommand::Keys(KeyCommand::Secure { authority: [1; 32], actor: String::new() })).expect("keys");
         let operator = |segment: &str| Grant::parse(&format!("operator@segment/{segment}")).expect("a grant");
-        for (user, grant) in [("ann", operator("hall")), ("bob", operator("hall")), ("cleo", operator("cryo")), ("boss", Role::Admin.into())] {
+        for (user, grant) in
+            [("ann", operator("hall")), ("bob", operator("hall")), ("cleo", operator("cryo")), ("boss", Role::Admin.into())]
+        {
             self.as_root(AccessOp::AddUser { name: name(user), grants: vec![grant], password: Some("a hash".into()) });
         }
         self.as_root(AccessOp::EnableAuth);
         for user in ["ann", "bob", "cleo"] {
             let revision = self.machine.access().users[user].revision;
-            self.apply(LogCommand::Access(AccessCommand::Login { user: name(user), revision, digest: digest(user), from: String::new() })).expect("a login");
+            self.apply(LogCommand::Access(AccessCommand::Login { user: name(user), revision, digest: digest(user), from: String::new() }))
+                .expect("a login");
         }
     }
 
@@ -221,7 +233,10 @@ fn queued_runs_start_in_their_edited_order_under_their_users() {
     lab.actor = "program hall/anneal";
     lab.end("done").expect("an end");
     assert_eq!(lab.states(), [Done, Queued, Starting]);
-    assert_eq!(lab.machine.setpoint(&path("running")).map(|start| (start.command_id, start.actor.as_str())), Some((CommandId([3; 16]), "bob")));
+    assert_eq!(
+        lab.machine.setpoint(&path("running")).map(|start| (start.command_id, start.actor.as_str())),
+        Some((CommandId([3; 16]), "bob"))
+    );
     assert_eq!(lab.record(3).parameters["top"], Parameter { value: Value::F64(300.0), unit: "degC".into() });
     lab.open().and_then(|()| lab.end("done")).expect("run 3");
     assert_eq!((lab.states(), lab.record(3).code.as_str()), (vec![Done, Starting, Done], "v1"));
@@ -261,14 +276,20 @@ fn invalid_start_leaves_no_record() {
 fn failure_and_stop_pause_the_queue_and_only_a_failure_raises_the_alarm() {
     let mut lab = Lab::busy();
     lab.end("failed").expect("an end");
-    assert_eq!((lab.states(), lab.pause().as_str(), lab.has_queue_alarm()), (vec![Failed, Queued, Queued], "run 1 has ended as failed", true));
+    assert_eq!(
+        (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
+        (vec![Failed, Queued, Queued], "run 1 has ended as failed", true)
+    );
     lab.run(RunOp::Start(request(4, false))).and_then(|()| lab.open()).and_then(|()| lab.end("done")).expect("a run outside the queue");
     assert_eq!(lab.states(), [Failed, Queued, Queued, Done]);
     lab.resume().and_then(|()| lab.open()).expect("run 2");
     lab.run(RunOp::Stop { id: 2 }).expect("a stop");
     assert_eq!(lab.machine.setpoint(&path("running")).map(|setpoint| setpoint.value.clone()), Some(Value::Bool(false)));
     lab.end("stopped").expect("an end");
-    assert_eq!((lab.states(), lab.pause().as_str(), lab.has_queue_alarm()), (vec![Failed, Stopped, Queued, Done], "run 2 has ended as stopped", false));
+    assert_eq!(
+        (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
+        (vec![Failed, Stopped, Queued, Done], "run 2 has ended as stopped", false)
+    );
 }
 
 #[test]
@@ -324,7 +345,9 @@ fn control_lock_guards_the_queue_but_anyone_may_pause_it() {
     let mut lab = Lab::busy();
     lab.request(Operation::Control(Scope::Device(name("anneal")), ControlOp::Take { duration: MINUTE })).expect("control");
     lab.actor = "bob";
-    for op in [RunOp::Start(request(4, true)), RunOp::Stop { id: 2 }, RunOp::Stop { id: 1 }, RunOp::Edit(RunEdit { position: 1, ..edit(3) })] {
+    for op in
+        [RunOp::Start(request(4, true)), RunOp::Stop { id: 2 }, RunOp::Stop { id: 1 }, RunOp::Edit(RunEdit { position: 1, ..edit(3) })]
+    {
         assert_eq!(lab.run(op), Err(ErrorCode::ControlTaken));
     }
     lab.run(RunOp::SetPaused { program: name("anneal"), paused: true }).expect("a pause");
@@ -358,7 +381,14 @@ fn user_of_another_area_changes_nothing_and_a_revoked_user_starts_nothing() {
     lab.queue_three();
     lab.act_as("cleo");
     let pause = RunOp::SetPaused { program: name("anneal"), paused: true };
-    for op in [RunOp::Start(request(4, true)), RunOp::Stop { id: 1 }, RunOp::Edit(edit(2)), pause, report(1, None), RunOp::Delete { ids: vec![1] }] {
+    for op in [
+        RunOp::Start(request(4, true)),
+        RunOp::Stop { id: 1 },
+        RunOp::Edit(edit(2)),
+        pause,
+        report(1, None),
+        RunOp::Delete { ids: vec![1] },
+    ] {
         assert_eq!(lab.run(op), Err(ErrorCode::Forbidden));
     }
     lab.as_root(AccessOp::Revoke { id: CredentialId::from_digest(&digest("ann")) });
@@ -381,7 +411,8 @@ fn removed_program_ends_its_runs_and_keeps_their_records() {
 #[test]
 fn restore_fails_the_run_pauses_the_queue_and_skips_ids() {
     let mut lab = Lab::busy();
-    let recovery = Recovery { source: RecoverySource::Backup, site_id: [2; 16], node: node(), level: FeatureLevel::Four, actor: "ann".into() };
+    let recovery =
+        Recovery { source: RecoverySource::Backup, site_id: [2; 16], node: node(), level: FeatureLevel::Four, actor: "ann".into() };
     lab.machine.recover(lab.stamp(), recovery, None);
     lab.run(RunOp::Start(RunStart { program: None, ..request(4, false) })).expect("a client's run");
     assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Failed, Queued, Queued, Running], true));

@@ -440,6 +440,7 @@ messages! {
     run_has_not_begun() "it has not begun";
     stop_run_first() "stop it before you delete it";
     invalid_run_end() "only a client's run is ended by a report, as done, stopped or failed";
+    run_event(id, event) "run {id}: {event}";
     run_by_client() "a client";
     run_requested(label, executor, parameters) "requested {label} on {executor}{parameters}";
     run_edited() "edited";
