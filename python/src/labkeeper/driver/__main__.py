@@ -7,6 +7,7 @@ import codecs
 import contextlib
 import json
 import logging
+import shlex
 import shutil
 import sys
 import tempfile
@@ -18,7 +19,7 @@ from pathlib import Path
 
 from .._dev import handover
 from .._time import seconds
-from . import _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
+from . import _address, _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
 from ._code import Code, check_settings, is_program
 from ._host import Host
 from ._keys import parse_setting
@@ -38,8 +39,9 @@ def new(args: argparse.Namespace) -> None:
 
 def wrap(args: argparse.Namespace) -> None:
     """Create a directory with a driver for an instrument class of PyMeasure or QCoDeS"""
-    report = _wrap.wrap(args.source, args.dir, args.class_name, args.tags, args.read, dict(args.arg), args.link)
-    print(*report, f"next: labkeeper driver run {args.dir} --link {args.link or 'tcp://HOST:PORT'}", sep="\n")
+    link = shlex.quote(args.link or "tcp://HOST:PORT") + " --gate" * args.gate
+    report = _wrap.wrap(args.source, args.dir, args.class_name, args.tags, args.read, dict(args.arg), args.link, is_gate=args.gate)
+    print(*report, f"next: labkeeper driver run {args.dir} --link {link}", sep="\n")
 
 
 def _warn_about_left_out_files(code: Code) -> None:
@@ -52,7 +54,7 @@ def _data_remedy(names: list[str]) -> str:
 
 
 def _bench(args: argparse.Namespace) -> Bench:
-    bench = Bench(args.dir, args.class_name, link=args.link, settings=dict(args.set), timeout=args.timeout)
+    bench = Bench(args.dir, args.class_name, link=args.link, settings=dict(args.set), timeout=args.timeout, gate=args.gate)
     if is_program(bench.cls):
         raise ConfigError(f"{bench.cls.__name__} is a program; test it with run_program, or in `labkeeper demo`")
     return bench
@@ -68,7 +70,7 @@ def check(args: argparse.Namespace) -> None:
     """Test the driver: read every tag, verify setters, and recover from a killed process, a hung instrument and a cut link"""
     _warn_about_left_out_files(Code(args.dir))
     with _bench(args) as bench:
-        sys.exit(not _check.check(bench, may_write=args.write, is_own=args.link == "own"))
+        sys.exit(not _check.check(bench, may_write=args.write, is_own=bench._link.kind != "tcp"))
 
 
 def _decode(raw: bytes) -> tuple[str, str]:
@@ -91,13 +93,14 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tag
     cls = code.load(args.class_name or old.get("class"))
     segments = site.get("segments", {})
     has_default = not segments or _site_file.SEGMENT_DEFAULT in segments
-    device = {
+    device: _site_file.Keys = {
         "segment": args.segment or old.get("segment") or (_site_file.SEGMENT_DEFAULT if has_default else None),
         "driver": "python",
         "code": code.title,
         "digest": code.digest(),
         "class": cls.__name__,
-        "link": "none" if is_program(cls) else args.link or old.get("link"),
+        "link": "none" if is_program(cls) else _address.normalize(args.link) if args.link else old.get("link"),
+        "open_timeout": cls.open_timeout or old.get("open_timeout"),
         "settings": old.get("settings", {}) | dict(args.set) or None,
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
@@ -115,6 +118,8 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tag
     text, notes = _site_file.update_site(
         text, args.device, device, tables, overwrite=args.overwrite, value_actions=value_actions, previous=previous
     )
+    if needed := _address.missing_requirements([*code.dependencies, *_lock.requirements(_lock.read(code.folder))], device["link"]):
+        notes.append(f"warning: the link needs {' and '.join(needed)}; add that to the driver's dependencies, as `driver deploy` does")
     project = code.title.rpartition(" ")[0]
     for other, keys in site.get("devices", {}).items():
         has_project = isinstance(keys, dict) and str(keys.get("code")).rpartition(" ")[0] == project
@@ -148,6 +153,20 @@ def tags(args: argparse.Namespace) -> None:
     _update_file(args, Code(args.dir), args.site.resolve(), partial(_remote.installed_tags, [None], _remote.Options()))
 
 
+def _with_link_packages(args: argparse.Namespace, code: Code, cli: _deploy.Cli) -> Code:
+    """Adds the packages that the device's link needs to the project."""
+    link = args.link
+    # `_with_device` reports a site file that cannot be read.
+    with contextlib.suppress(ValueError, LookupError, TypeError, _deploy.DeployFailed):
+        if not link:
+            site = _decode(args.site.read_bytes())[0] if args.site else cli.query("site", "show")
+            link = str(tomllib.loads(site)["devices"][args.device]["link"])
+    if not link or not (added := _address.add_requirements(code.folder, link)):
+        return code
+    print(f"the link needs {' and '.join(added)}, so the driver now depends on that", flush=True)
+    return Code(code.folder)
+
+
 def deploy(args: argparse.Namespace) -> None:
     """Lock the dependencies, install the driver on every node over SSH, and apply its device to the site"""
     code = Code(args.dir)
@@ -161,6 +180,7 @@ def deploy(args: argparse.Namespace) -> None:
     targets = _deploy.destinations(cli.nodes(), dict(args.ssh), args.skip)
     options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
     installed_tags = cache(partial(_remote.installed_tags, list(dict.fromkeys(targets.values())), options))
+    code = _with_link_packages(args, code, cli)
     _lock.lock(code, args.wheels, upgrade=args.upgrade)
     digest = code.digest()
     with tempfile.TemporaryDirectory() as scratch:
@@ -240,7 +260,7 @@ def _add_wrap_options(parser: argparse.ArgumentParser) -> None:
     add(
         "--arg", type=parse_setting, action="append", default=[], metavar="NAME=VALUE", help="a further argument of the class's constructor"
     )
-    add("--link", default="", help="tcp://HOST:PORT; run the class's constructor against the real instrument instead of a stand-in")
+    add("--link", default="", help=f"{_address.LINK_HELP}; run the class's constructor against the real instrument instead of a stand-in")
 
 
 def _add_deploy_options(parser: argparse.ArgumentParser) -> None:
@@ -298,8 +318,10 @@ def _parser() -> argparse.ArgumentParser:
     for command in (run, check):
         link = parsers[command].add_mutually_exclusive_group(required=True)
         link.add_argument("--sim", dest="link", action="store_const", const="tcp://{twin}", help="run against the twin")
-        link.add_argument("--link", help="tcp://HOST:PORT, or own; {twin} in a setting stands for the twin's HOST:PORT")
+        link.add_argument("--link", help=f"{_address.LINK_HELP}, or own; {{twin}} in a setting stands for the twin's HOST:PORT")
         parsers[command].add_argument("--timeout", type=seconds, default="1s", help="timeout of one method call (default: 1s)")
+    for command in (run, check, wrap):
+        parsers[command].add_argument("--gate", action="store_true", help="the link is a `labkeeper gate`; this disconnects a node from it")
     for command in (host, twin):
         parsers[command].add_argument("--listen", required=True, metavar="HOST:PORT")
     parsers[run].add_argument("--count", type=_count, help="exit after this many refreshes")
@@ -310,7 +332,7 @@ def _parser() -> argparse.ArgumentParser:
         parsers[command].add_argument(
             "--segment", metavar="NAME", help="required for a new device, unless the site has no segment, or has `bench`"
         )
-        parsers[command].add_argument("--link", help="tcp://HOST:PORT, host://HOST:PORT or own; required for a new device")
+        parsers[command].add_argument("--link", help=f"{_address.LINK_HELP}, host://HOST:PORT or own; required for a new device")
         parsers[command].add_argument("--overwrite", action="store_true", help="replace the site's limits and other keys with the class's")
     parsers[install].add_argument("--into", type=Path, default=_install.default_dir(), metavar="DIR", help="default: %(default)s")
     for command in (deploy, install):

@@ -7,9 +7,10 @@ import inspect
 import typing
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
-from functools import partial
+from functools import partial, wraps
 from typing import Any, ClassVar, Generic, TypeVar, Unpack, overload
 
+from .._time import seconds
 from ._arguments import Parameters
 from ._array import element_of
 from ._block_times import to_monotonic
@@ -20,6 +21,8 @@ Value = bool | int | float | str
 T = TypeVar("T")
 Method = TypeVar("Method", bound=Callable[..., object])
 
+# The longest timeout that site.toml accepts for a verification and for `open`.
+TIMEOUT_S_MAX = 3600
 TYPES: dict[type, str] = {bool: "bool", int: "i64", float: "f64", str: "string(250)"}
 
 
@@ -130,11 +133,17 @@ class Tag(Member, Generic[T]):
     def __get__(self, driver: object, owner: type) -> Callable[[], T]:
         return partial(self._getter, driver)
 
-    def write(self, setter: Method) -> Method:
+    @overload
+    def write(self, setter: Method) -> Method: ...
+    @overload
+    def write(self, *, timeout: str) -> Callable[[Callable[[Any, Any], object]], Callable[[Any, Any], None]]: ...
+    def write(self, setter: Any = None, *, timeout: str | None = None) -> Any:
         """Decorates a method as this tag's setter.
 
         Args:
             setter: A method that takes the new value. Its name must differ from the getter's.
+            timeout: Makes it a long setter with this time limit, such as "30min". Other methods run whenever it yields its progress, or
+                waits with `time.sleep`. The tag needs a `stop` action.
 
         Examples:
             >>> class Oven(Driver):
@@ -146,12 +155,52 @@ class Tag(Member, Generic[T]):
             ...     def write_target(self, value: float) -> None:
             ...         self.link.tell(f"SL {value:.1f}")
         """
+        if setter is None:
+            return partial(self.write, timeout=timeout)
         if self.element is not None:
             raise TypeError(f"{setter.__qualname__}: an array tag is read-only")
         if setter.__name__ == self._getter.__name__:
             raise TypeError(f"{setter.__qualname__} would hide its getter; name it write_{setter.__name__}")
+        if timeout is not None:
+            setter = _long_setter(self._getter.__name__, _reject_async(setter), timeout)
+        elif inspect.isgeneratorfunction(setter):
+            raise TypeError(f'{setter.__qualname__} has steps, so it needs a time limit, such as .write(timeout="10min")')
         vars(_reject_async(setter))["writes"] = self._getter.__name__
         return setter
+
+
+def _long_setter(name: str, setter: Callable[[Any, Any], object], timeout: str) -> Callable[[Any, Any], Any]:
+    """Returns a method that starts the setter, and returns after its first step."""
+    if not 0 < seconds(timeout) <= TIMEOUT_S_MAX:
+        raise TypeError(f"{setter.__qualname__}: the timeout of a setter is at most 1h; write an action for longer work")
+
+    @wraps(setter)
+    def start(driver: Any, value: Any) -> Any:
+        return driver._long_setters.start(driver, name, setter, value)
+
+    vars(start)["timeout"] = timeout
+    return start
+
+
+def _add_setter_tags(cls: type[Driver], name: str) -> None:
+    def done(driver: Any) -> bool:
+        return bool(driver._long_setters.is_done(name))
+
+    def progress(driver: Any) -> str:
+        return str(driver._long_setters.progress(name))
+
+    keys = members(cls)[name].keys
+    if not isinstance(stop := members(cls).get(keys.get("stop", "")), Action) or "timeout" in stop.keys:
+        raise TypeError(f'{cls.__name__}.{name} has a long setter; add stop="ACTION" to its tag, with a short action that halts the move')
+    if "done" in keys:
+        raise TypeError(f"{cls.__name__}.{name} has a long setter, which is done when it returns; remove done from its tag")
+    for getter, description in ((done, f"Whether no setter of {name} is running"), (progress, f"The progress of the setter of {name}")):
+        member, added = Tag[Any](getter, {"description": description}), f"{name}_{getter.__name__}"
+        if not hasattr(cls, added):
+            member.__set_name__(cls, added)
+            setattr(cls, added, member)
+        elif added not in members(cls) or members(cls)[added].keys != member.keys:
+            raise TypeError(f"{cls.__name__}.{added} is needed for the long setter of {name}; give yours another name")
 
 
 class Action(Member):
@@ -337,11 +386,13 @@ class Driver:
     """
 
     link: Link = Link()
-    """The connection to the instrument. The node provides it for `link = "tcp://..."`. Otherwise `open` must set it."""
+    """The connection to the instrument. It is provided if the device's `link` is an address. Otherwise `open` must set it."""
     twin: ClassVar[type[Twin] | None] = None
     """The simulator that replaces the instrument in tests and in a simulated site."""
     expected: ClassVar[tuple[type[Exception], ...]] = ()
     """Additional exception types, such as a library's, that are handled like `OSError`."""
+    open_timeout: ClassVar[str | None] = None
+    """How long `open` may take, such as "1min". The default is 10 s more than the device's timeout."""
     _push: Callable[[str, Value | None], None]
     _push_timed_columns: Callable[[list[float], dict[str, list[Value | None]]], None]
 
@@ -414,6 +465,10 @@ class Driver:
                 raise TypeError(f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another name")
         if handlers(cls):
             _add_subscription_tags(cls)
+        if not isinstance(cls.open_timeout, str | None) or not 0 < seconds(cls.open_timeout or 1) <= TIMEOUT_S_MAX:
+            raise TypeError(f'{cls.__name__}.open_timeout is not a time of at most 1h; write it like "30s"')
+        for name in long_setters(cls):
+            _add_setter_tags(cls, name)
 
 
 def _pushed_member(driver: Driver, name: str) -> Pushed:
@@ -436,6 +491,12 @@ def setters(cls: type[Driver]) -> dict[str, str]:
     """Returns the name of the setter for each writable tag. For a `Kept` tag, that is the tag's own name."""
     methods = {vars(value)["writes"]: name for name, value in _attributes(cls) if inspect.isfunction(value) and "writes" in vars(value)}
     return methods | {name: name for name, member in members(cls).items() if isinstance(member, Kept)}
+
+
+def long_setters(cls: type[Driver]) -> dict[str, str]:
+    """Returns the timeout of each tag that has a long setter."""
+    methods = {tag: inspect.getattr_static(cls, name) for tag, name in setters(cls).items()}
+    return {tag: vars(method)["timeout"] for tag, method in methods.items() if inspect.isfunction(method) and "timeout" in vars(method)}
 
 
 def handlers(cls: type[Driver]) -> list[tuple[str, str]]:

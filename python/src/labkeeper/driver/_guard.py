@@ -20,7 +20,7 @@ from typing import Any
 from .._wire import to_value
 from ._class import Action, Driver, Member, Tag, members, setters
 from ._harmless import is_harmless, is_plain_query
-from ._link import Link, WriteRefused
+from ._link import Link, WriteRefused, is_method_thread
 
 # A permission that has expired on its way is requested again. Three in a row mean that the node is too far away, not briefly stalled.
 ASKS_MAX = 3
@@ -52,6 +52,7 @@ class Guard:
     def __init__(self, ask: Callable[[dict[str, Any]], Any] | None = None, link: str = "none") -> None:
         self._ask, self._link = ask, link
         self._thread = _ThreadState()
+        self._ending_setters: set[str] = set()
 
     @property
     def is_active(self) -> bool:
@@ -91,6 +92,24 @@ class Guard:
                 self._obtain(None)
             yield
 
+    @contextlib.contextmanager
+    def setter_step(self, member: Member, value: Any) -> Iterator[None]:
+        """Runs a step of a long setter. The node checks its value before the step, and before each send."""
+        write = {"tag": member.name, "value": _written_value(member, [value])}
+        self._obtain(write)
+        with self._setting("call", _Call(member.name, write, checks_sends=True)):
+            yield
+
+    @contextlib.contextmanager
+    def setter_cleanup(self, tag: str) -> Iterator[None]:
+        """Runs the cleanup of a long setter. It must reach the instrument although the value is refused, so it needs only the lease."""
+        self._ending_setters.add(tag)
+        try:
+            with self._setting("call", _Call(tag, checks_sends=True)):
+                yield
+        finally:
+            self._ending_setters.discard(tag)
+
     def skipping_refused(self) -> contextlib.AbstractContextManager[None]:
         """Skips refused writes instead of raising. A driver that cannot be opened could not receive its safe values."""
         return self._setting("skips_refused", True)
@@ -114,7 +133,7 @@ class Guard:
             return
         for _ in range(ASKS_MAX):
             monotonic_ns, wall_ns = time.monotonic_ns(), time.time_ns()
-            permission = self._ask({"write": write, "is_background": threading.current_thread() is not threading.main_thread()})
+            permission = self._ask({"write": write, "is_background": not is_method_thread()})
             if permission.refusal:
                 break
             # The monotonic clock may stop while the computer sleeps, and the wall clock may be set back.
@@ -133,7 +152,7 @@ class Guard:
     def _check_send(self, data: bytes) -> None:
         call = self._thread.call
         if call and call.checks_sends:
-            self._obtain(call.write)
+            self._obtain(None if call.tag in self._ending_setters else call.write)
         elif not call and self._thread.restriction and not is_plain_query(data):
             raise self._refusal(f"only getters and setters may use the link, because {self._thread.restriction}")
 

@@ -121,5 +121,5 @@ class Host(Server):
                 f"the host has {self._class_name} of {self._code.title} ({digest}); run it with the code that site.toml names"
             )
         settings = {key: to_value(value) for key, value in self._settings.items()}
-        local = {"class_name": self._class_name, "link": "host", "settings": settings}
+        local = {"class_name": self._class_name, "link": "host", "settings": settings, "timeout_ms": hello.timeout_ms}
         return pb.ToDriver(hello={"protocol": hello.protocol, "has_guard": hello.has_guard, "extra_credit": hello.extra_credit, **local})

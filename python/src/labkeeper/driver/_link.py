@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, ClassVar
+
+from ._prologix import Prologix
 
 if TYPE_CHECKING:
     from pyvisa.resources import MessageBasedResource
@@ -14,6 +18,10 @@ LINE_BYTES_MAX = 1 << 20
 ARRAY_BYTES_MAX = 32 << 20
 # The longest text before a binary block. Oscilloscopes repeat the command there.
 BLOCK_HEADER_BYTES_MAX = 64
+# How long an instrument on GPIB or USB gets to hand over a response that it already has.
+HELD_RESPONSE_MS = 100
+# The most responses that are fetched to be discarded. Each timeout leaves one, and an old meter responds to every read.
+HELD_RESPONSES_MAX = 4
 
 
 class DeviceError(Exception):
@@ -22,6 +30,22 @@ class DeviceError(Exception):
 
 class WriteRefused(DeviceError):
     """The driver's own code has called a setter or an action, and the lease, a deadline, a hold or an interlock forbids that write."""
+
+
+class MethodThread(threading.Thread):
+    """A thread that runs a method of the driver while the main thread waits for it."""
+
+    def before_send(self, data: bytes) -> None:
+        """Called before the write guard."""
+
+
+def is_method_thread() -> bool:
+    return threading.current_thread() is threading.main_thread() or isinstance(threading.current_thread(), MethodThread)
+
+
+def require_method_thread() -> None:
+    if not is_method_thread():
+        raise RuntimeError("the node's link can be used only in the driver's methods, not in other threads")
 
 
 class Link:
@@ -36,15 +60,20 @@ class Link:
     _receipts = _timeouts = 0  # Count the reads that have returned bytes, and those that have timed out.
     _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)  # The write guard, which may raise `WriteRefused`.
     _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
+    _gpib: Prologix | None = None  # The adapter between the connection and the instrument.
+    _holds_responses = False  # Whether a response waits in the instrument until it is fetched.
+    _may_hold_late_response = False
+    _has_message_ended = False  # Whether the instrument has marked the last received byte as the end of its response.
 
     def __init__(self) -> None:
         self._input_buffer = bytearray()
 
-    def ask(self, line: str) -> str:
+    def ask(self, line: str, *, timeout: float | None = None) -> str:
         """Discards unread input, sends a line, and returns the response line.
 
         Args:
             line: The query, without its terminator.
+            timeout: The seconds to wait in place of the device's timeout. Only `open` and an action can have more time than that.
 
         Examples:
             >>> link.ask("PV?")
@@ -52,7 +81,7 @@ class Link:
         """
         self._discard_input()
         self.tell(line)
-        return self.line()
+        return self._line(None if timeout is None else max(1, round(timeout * 1000)))
 
     def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
         """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data, for `numpy.frombuffer(data, ">i2")`.
@@ -108,12 +137,17 @@ class Link:
             >>> link.line()
             '21.0'
         """
+        return self._line(None)
+
+    def _line(self, timeout_ms: int | None) -> str:
         end = self.receive_end.encode(self.encoding)
         while (at := self._input_buffer.find(end)) < 0:
+            if self._has_message_ended and self._input_buffer:
+                return self.receive().decode(self.encoding, "replace").strip()
             if len(self._input_buffer) > LINE_BYTES_MAX:
                 self._input_buffer.clear()
                 raise OSError(f"the instrument has sent {LINE_BYTES_MAX} bytes without {end!r}; check link.receive_end")
-            self._fill_buffer()
+            self._fill_buffer(timeout_ms)
         return self.receive(at + len(end))[:at].decode(self.encoding, "replace").strip()
 
     def send(self, data: bytes) -> None:
@@ -125,11 +159,15 @@ class Link:
         Examples:
             >>> link.send(b"SL 180\n")
         """
+        if isinstance(thread := threading.current_thread(), MethodThread):
+            thread.before_send(data)
+        if self._may_hold_late_response:
+            self._fetch_late_responses()
         Link._before_send(data)
         afresh, self._is_input_stale = self._is_input_stale, False
         self._is_first_send = False
         self._sends += 1
-        self._send(bytes(data), afresh=afresh)
+        self._send(self._gpib.write(data) if self._gpib else bytes(data), afresh=afresh)
 
     def receive(self, count: int | None = None) -> bytes:
         r"""Returns received bytes.
@@ -186,6 +224,35 @@ class Link:
         self._input_buffer.clear()
         self._is_input_stale = True
 
+    def _discard_late_responses(self) -> None:
+        """Like `_discard_input`, but also for the responses that still wait in the instrument."""
+        self._discard_input()
+        self._may_hold_late_response = self._holds_responses
+
+    def _fetch_late_responses(self) -> None:
+        """A device clear would be quicker, but it resets the outputs of some older instruments."""
+        self._may_hold_late_response = False
+        with contextlib.suppress(TimeoutError):
+            for _ in range(HELD_RESPONSES_MAX):
+                if self._gpib:
+                    self._send(self._gpib.read(again=True), afresh=True)
+                self._receive_within(HELD_RESPONSE_MS)
+        self._failure = None
+
+    def _use_gpib(self, address: str | None, timeout_ms: int) -> None:
+        if address is not None:
+            self._gpib, self._holds_responses = Prologix(int(address), timeout_ms), True
+
+    def _begin_request(self, *, is_first_send: bool, is_open: bool) -> None:
+        self._is_first_send = is_first_send
+        if self._gpib:
+            self._gpib.is_selected = False
+            self._gpib.is_configured &= not is_open
+
+    def _call_resource(self, method: str) -> Any:
+        """Calls a method of the link's PyVISA resource."""
+        raise NotImplementedError
+
     def _discard_input_of_earlier_methods(self) -> None:
         """Prepares a send by a library. An extra line that stayed unread would give every later query the previous query's response.
 
@@ -195,6 +262,8 @@ class Link:
             self._discard_input()
 
     def _fill_buffer(self, timeout_ms: int | None = None) -> None:
+        if self._gpib and (request := self._gpib.read()):
+            self._send(request, afresh=False)
         try:
             self._input_buffer += self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
             self._receipts += 1
@@ -221,7 +290,7 @@ class Link:
         return self._receive()
 
     def _receive(self) -> bytes:
-        raise RuntimeError('there is no link: configure link = "tcp://HOST:PORT", or set self.link in open(); __init__ cannot use it')
+        raise RuntimeError("there is no link: configure an address as the link, or set self.link in open(); __init__ cannot use it")
 
 
 class SerialLink(Link):

@@ -21,7 +21,9 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from .._wire import from_value, pb, to_value
 from ._actions import Actions
+from ._address import Address, parse_options
 from ._array import to_parts
+from ._blocking import replace_sleep
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, check_settings, is_program
 from ._errors import is_visa_error, link_failure_as_cause, refused_values
@@ -29,10 +31,12 @@ from ._events import Events
 from ._getters import Getters, noting_reads
 from ._guard import Guard, has_link
 from ._interrupts import Interrupted, Interrupts
-from ._link import DeviceError, Link, WriteRefused
+from ._link import DeviceError, Link, WriteRefused, require_method_thread
+from ._long_setters import LongSetters
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Columns, Pushes
 from ._transactions import Transactions
+from ._transports import TRANSPORTS, Transport
 
 if TYPE_CHECKING:
     from ._timer import KillTimer
@@ -40,7 +44,10 @@ if TYPE_CHECKING:
 # Twice the heartbeat rate that the protocol requires. `driver check` uses the gaps between heartbeats to measure how long the GIL is held.
 ALIVE_EVERY_S = 0.5
 # The requests that a safe value may interrupt. It needs the others, such as `open`, to finish.
-INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "handle_restricted_event"}
+INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "handle_restricted_event", "resume_setter"}
+# The responses of a gate to a connection that does not begin with a claim.
+GATE_REFUSALS = (b"BAD not a ", b"BAD no claim")
+GATE_REMEDY = 'give the device fence = { gate = "HOST:PORT" }, or pass --gate to `driver run`'
 
 
 def to_wire(value: Value | None) -> Any:
@@ -77,13 +84,17 @@ class NodeLink(Link):
         return self._exchange(receive=timeout_ms)
 
     def _exchange(self, **fields: Any) -> bytes:
-        if threading.current_thread() is not threading.main_thread():
-            raise RuntimeError("the node's link can be used only in the driver's methods, not in other threads")
+        require_method_thread()
         with self._runtime.interrupts.allowed(False):
             self._runtime.send(**fields)
             response = self._runtime.inbox.get()
         if response.HasField("failure"):
             self._failure = to_exception(response.failure)
+            if not self._receipts and isinstance(self._failure, ConnectionError):
+                self._failure = ConnectionError(f"{self._failure}, and nothing was ever received; if the address is a gate, {GATE_REMEDY}")
+            raise self._failure
+        if not self._receipts and response.received.startswith(GATE_REFUSALS):
+            self._failure = ConnectionError(f"the address is a gate; {GATE_REMEDY}")
             raise self._failure
         return bytes(response.received)
 
@@ -97,6 +108,9 @@ class Runtime:
         self._is_open = False
         self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
         self._guard, self._getters = Guard(), Getters(self._driver, self._report_doubt)
+        self._long_setters = LongSetters(Driver, self._guard, self.interrupts, self._announce_event, self._report_unfinished)
+        self._transport: Transport | None = None
+        self._follows_other_device = False
         self._permissions: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._ask_lock = threading.Lock()
         self._has_new_event = False
@@ -130,6 +144,9 @@ class Runtime:
         if self._guard.is_active:
             self.send(may_be_shifted=True)
 
+    def _report_unfinished(self, reason: str) -> None:
+        self.send(unfinished_setter=printable(reason[:500]))
+
     def _on_thread_failed(self, error: BaseException) -> None:
         if isinstance(error, WriteRefused):
             # A new process would be refused again, and might never deliver the reading that the interlock is waiting for.
@@ -153,6 +170,8 @@ class Runtime:
                 message = self._port.receive(pb.ToDriver)
                 if message.HasField("lease"):
                     self._renew(message.lease.until, message.lease.credit)
+                    if message.lease.discards_input:
+                        self._follows_other_device = True
                     if message.lease.interrupts:
                         self.interrupts.request()
                 elif message.HasField("permission"):
@@ -213,6 +232,7 @@ class Runtime:
                     "dropped_by_tag": batch.dropped,
                     "sent_s": time.monotonic(),
                     "has_event": self._events.is_waiting(),
+                    "has_due_setter": self._long_setters.is_due(),
                 }
             )
 
@@ -231,7 +251,11 @@ class Runtime:
     def _handle(self, request: Any) -> dict[str, Any]:
         expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)
         if isinstance(self._driver.link, Link):
-            self._driver.link._is_first_send = request.WhichOneof("kind") in ("read", "probe", "write")
+            kind = request.WhichOneof("kind")
+            self._driver.link._begin_request(is_first_send=kind in ("read", "probe", "write", "resume_setter"), is_open=kind == "open")
+            if self._follows_other_device:
+                self._follows_other_device = False
+                self._driver.link._discard_input()
         try:
             match request.WhichOneof("kind"):
                 case "hello":
@@ -246,6 +270,8 @@ class Runtime:
                     self._write(getattr(request, kind), request.begin_by)
                 case "action":
                     return {"action": self._action_step(request.action, request.begin_by)}
+                case "resume_setter":
+                    return {"done": to_wire(self._resume_setter())}
                 case "subscribe":
                     self._events.subscribe(request.subscribe, vars(self._driver)["_hello"])
                 case "change":
@@ -255,6 +281,8 @@ class Runtime:
                     self._events.handle_next(request.handle_restricted_event)
                 case "open":
                     self._arm()
+                    if self._transport:
+                        self._transport.connect()
                     with self._guard.skipping_refused():
                         with link_failure_as_cause(self._driver.link):
                             self._driver.open()
@@ -262,10 +290,13 @@ class Runtime:
                         self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
                 case "close":
                     was_open, self._is_open = self._is_open, False
+                    self._long_setters.end_all("the driver was closed after an error, or for a change of its device")
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
-                    if isinstance(self._driver.link, NodeLink):
+                    if isinstance(self._driver.link, NodeLink | Transport):
                         self._driver.link.close()
+                    if self._transport:
+                        self._transport.disconnect()
                 case _:
                     raise ConfigError("this runtime does not know the node's request; reinstall the driver with the node's version")
         except Exception as error:
@@ -277,6 +308,7 @@ class Runtime:
     def _hello(self, hello: Any) -> int:
         if hello.protocol - PROTOCOL not in (0, 1):
             raise ConfigError(f"the node speaks protocol {hello.protocol}, its runtime {PROTOCOL}; install it with the node's version")
+        replace_sleep()
         cls = Code(self._folder).load(hello.class_name)
         if is_program(cls) != (hello.link == "none"):
             raise ConfigError(
@@ -287,6 +319,9 @@ class Runtime:
         self._members, self._setters = members(cls), setters(cls)
         if hello.has_guard:
             self._guard = Guard(self._ask, hello.link)
+        self._long_setters = LongSetters(cls, self._guard, self.interrupts, self._announce_event, self._report_unfinished)
+        self._long_setters.device_timeout = hello.timeout_ms / 1000 or 1.0
+        if hello.has_guard:
             self._guard.install(cls)
         with self._guard.skipping_refused():
             self._driver = cls(**settings)
@@ -297,9 +332,27 @@ class Runtime:
         self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event, self._guard)
         self._transactions = Transactions(self._driver, self._ask, hello.timeout_ms / 1e3)
         vars(self._driver).update(_subscription_error=self._events.problem, _transactions=self._transactions)
+        vars(self._driver).update(_long_setters=self._long_setters)
+        self._provide_link(hello)
+        return PROTOCOL
+
+    def _provide_link(self, hello: Any) -> None:
+        address = Address(hello.link, hello.address, parse_options(hello.link, hello.link_options))
         if hello.link == "tcp":
             self._driver.link = NodeLink(self, hello.timeout_ms)
-        return PROTOCOL
+            self._driver.link._use_gpib(address.options.get("gpib"), hello.timeout_ms)
+        elif transport := TRANSPORTS.get(hello.link):
+            # Only a bench has no guard. No node gives it turns on the link.
+            self._transport = transport(address, hello.timeout_ms, is_exclusive=not hello.has_guard, retransmit_ms=hello.retransmit_ms)
+            self._driver.link = self._transport
+
+    def _resume_setter(self) -> bool:
+        try:
+            self._long_setters.resume(self._driver)
+        except DeviceError:
+            self._report_doubt()  # The setter may have left a response unread.
+            raise
+        return self._long_setters.is_running
 
     def _description(self) -> dict[str, Any]:
         def named(*kinds: type) -> list[str]:
@@ -314,11 +367,13 @@ class Runtime:
             "subscribes": bool(self._events.subscriptions),
             "is_guarded": self._guard.is_active,
             "lacks_open": type(self._driver).open is Driver.open,
+            "opens_links": True,
         }
 
     def _read(self, name: str) -> Any:
         member, attribute = self._members[name], getattr(self._driver, name)
-        with self._getters.calling(name, may_reopen=not self._actions.is_running):
+        self._long_setters.report_if_unfinished(name)
+        with self._getters.calling(name, may_reopen=not self._actions.is_running and not self._long_setters.is_running):
             value = attribute if isinstance(member, Kept) else attribute()
             if member.element is None:
                 return to_wire(member.plain(value))
@@ -333,7 +388,7 @@ class Runtime:
         with contextlib.suppress(DeviceError), self._getters.calling(name, may_reopen=False), noting_reads(reads):
             value = getattr(self._driver, name)()
         if has_link(self._driver):
-            link._discard_input()
+            link._discard_late_responses()
             return link._receipts != receipts
         self._report_doubt()  # Only close() and open() can discard the input.
         return bool(reads) and value is not None

@@ -16,7 +16,7 @@ from collections.abc import Collection
 from typing import Any
 
 from .._time import seconds
-from ._class import TYPES, Action, Driver, Pushed, members, setters
+from ._class import TYPES, Action, Driver, Pushed, long_setters, members, setters
 from ._port import ConfigError
 
 CLASS_KEYS = {"type", "unit", "pushed", "action"}
@@ -56,6 +56,8 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             del keys["poll"]
         elif name in setters(cls):
             keys["access"] = "rw"
+        if name in long_setters(cls):
+            keys["done"] = f"{name}_done"
         tables[name] = json.loads(json.dumps(keys))
     return tables
 

@@ -19,7 +19,7 @@ _numbers = itertools.count(1)
 
 
 class LinkLibrary(VisaLibraryBase):
-    """The backend of one resource. It behaves like a raw TCP socket: there is no status byte, trigger, lock or event."""
+    """The backend of one resource. It has no locks or events. Only a VISA link has a status byte and a trigger."""
 
     link: Link
     _read_timed_out = False
@@ -56,6 +56,9 @@ class LinkLibrary(VisaLibraryBase):
         buffer, timeout_ms = self.link._input_buffer, self._attributes[ResourceAttribute.timeout_value]
         end = self._attributes[ResourceAttribute.termchar] if self._attributes[ResourceAttribute.termchar_enabled] else None
         while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
+            if buffer and self.link._has_message_ended:
+                self._read_timed_out = False
+                return self.link.receive(), self.handle_return_value(session, StatusCode.success)
             try:
                 self.link._fill_buffer(None if timeout_ms == VI_TMO_INFINITE else timeout_ms)
             except TimeoutError as error:
@@ -63,6 +66,8 @@ class LinkLibrary(VisaLibraryBase):
                 raise VisaIOError(StatusCode.error_timeout) from error
         self._read_timed_out = False
         status = StatusCode.success_max_count_read if at < 0 else StatusCode.success_termination_character_read
+        if at < 0 and len(buffer) == count and self.link._has_message_ended:
+            status = StatusCode.success
         return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(session, status)
 
     def clear(self, session: VISASession) -> StatusCode:
@@ -87,10 +92,25 @@ class LinkLibrary(VisaLibraryBase):
 
     disable_event = discard_events = close
 
+    def read_stb(self, session: VISASession) -> tuple[int, StatusCode]:
+        return self._call_resource("read_stb"), StatusCode.success
+
+    def assert_trigger(self, session: VISASession, protocol: Any) -> StatusCode:
+        Link._before_send(b"*TRG")
+        self.link._sends += 1
+        self._call_resource("assert_trigger")
+        return StatusCode.success
+
+    def _call_resource(self, method: str) -> Any:
+        try:
+            return self.link._call_resource(method)
+        except NotImplementedError:
+            return self._unsupported()
+
     def _unsupported(self, *_: Any, **__: Any) -> Any:
         raise VisaIOError(StatusCode.error_nonsupported_operation)
 
-    read_stb = assert_trigger = lock = unlock = enable_event = wait_on_event = _unsupported
+    lock = unlock = enable_event = wait_on_event = _unsupported
 
 
 def open_resource(link: Link, options: dict[str, Any]) -> MessageBasedResource:

@@ -15,20 +15,24 @@ from typing import Any, Self
 from .._json import encode
 from .._time import seconds
 from .._wire import from_value, pb, to_value
+from . import _address
 from ._array import from_parts
-from ._class import Action, Pushed, Tag, Value, members, setters
+from ._class import Action, Pushed, Tag, Value, long_setters, members, setters
 from ._code import Code, is_program
 from ._link import DeviceError
 from ._port import PROTOCOL, ConfigError, failure, to_exception
 from ._process import Process
 from ._program_bench import ProgramReport, ReplayMismatch, run_program
 from ._simulation import Simulation, Write
-from ._twin import TwinServer, hang_up, host_port
+from ._transports import open_socket
+from ._twin import TwinServer, hang_up
 
 __all__ = ["Bench", "Crashed", "ProgramReport", "ReplayMismatch", "Simulation", "Write", "run_program"]
 
 # A node's time limits for the process start and for open(), and its grace period after each deadline.
 START_S, OPEN_S, GRACE_S = 30.0, 10.0, 1.0
+# The pause between two requests for the next step of a long setter.
+RESUME_S = 0.01
 
 
 class Crashed(Exception):
@@ -43,9 +47,10 @@ class Bench:
     Args:
         folder: The driver's project.
         class_name: The driver's class, if the project has several.
-        link: "tcp://HOST:PORT" or "own". `{twin}` stands for the address of the class's twin.
+        link: "tcp://HOST:PORT", a VISA address, a serial port, or "own". `{twin}` stands for the address of the class's twin.
         settings: The arguments of the driver's `__init__`. They can contain `{twin}` too.
         timeout: The device's timeout, in seconds.
+        gate: Whether a TCP address belongs to a `labkeeper gate`. The bench then disconnects a node that uses the gate.
 
     Examples:
         >>> with Bench("examples/oven", timeout=30) as bench:
@@ -63,6 +68,7 @@ class Bench:
         link: str = "tcp://{twin}",
         settings: dict[str, Value] | None = None,
         timeout: float = 1.0,
+        gate: bool = False,
     ) -> None:
         self._code = Code(Path(folder))
         self.cls = self._code.load(class_name)
@@ -72,11 +78,15 @@ class Bench:
         if is_program(self.cls):
             # A program has no instrument. Its bench offers only `run_program`.
             link, settings = "own", None
-        if link != "own" and not link.startswith("tcp://"):
-            raise ConfigError(f"{link!r} is not a valid link for a bench; use tcp://HOST:PORT or own")
+        kind = _address.parse(link.replace("{twin}", "localhost:1")).kind
+        if kind in ("host", "none"):
+            raise ConfigError(f"{link!r} is not a valid link for a bench; use {_address.LINK_HELP}, or own")
+        if gate and kind != "tcp":
+            raise ConfigError(f"{link!r} cannot be a gate; give the gate's address as tcp://HOST:PORT")
         self._server = TwinServer(self.cls) if "{twin}" in f"{link}{settings}" else None
         twin_address = self._server.address if self._server else ""
-        self._address = None if link == "own" else host_port(link.removeprefix("tcp://").replace("{twin}", twin_address))
+        self._link, self._is_gate = _address.parse(link.replace("{twin}", twin_address)), gate
+        _address.check_installed(str(self._link))
         self._settings = {
             key: to_value(value.replace("{twin}", twin_address) if isinstance(value, str) else value)
             for key, value in (settings or {}).items()
@@ -86,6 +96,7 @@ class Bench:
         self._is_open = False
         self._pushed: dict[str, Value | None] = {}
         self._array_parts: list[Any] = []
+        self._unfinished_setter = ""
         self._push_condition = threading.Condition()
 
     def __enter__(self) -> Self:
@@ -125,7 +136,7 @@ class Bench:
             return self._pushed[tag]
 
     def write(self, tag: str, value: Value) -> None:
-        """Calls a setter. Limits are not checked, because the node enforces them.
+        """Calls a setter, and runs a long setter to its end. Limits are not checked, because the node enforces them.
 
         Args:
             tag: The name of the tag in the class.
@@ -138,6 +149,12 @@ class Bench:
         """
         self._require(tag, "setter for", list(setters(self.cls)))
         self._call(self.timeout, write={"tag": tag, "value": to_value(value)})
+        if tag in long_setters(self.cls):
+            while self._call(self.timeout, resume_setter=True).done.boolean:
+                time.sleep(RESUME_S)
+            self._call(self.timeout, read=f"{tag}_done")
+            if self._unfinished_setter:
+                raise OSError(self._unfinished_setter)
 
     def run(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Any:
         """Runs an action to its end, and returns its result.
@@ -276,10 +293,9 @@ class Bench:
             self._call(OPEN_S, close=True)
         else:
             self._start()
-        if self._address:
-            self._stream = socket.create_connection(self._address, self.timeout)
-            self._stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._call(OPEN_S + self.timeout, open=True)
+        if self._link.kind == "tcp":
+            self._stream = open_socket(self._link.target, self.timeout, gate=self._is_gate)
+        self._call(seconds(self.cls.open_timeout or OPEN_S + self.timeout), open=True)
         self._is_open = True
 
     def _require(self, tag: str, description: str, allowed: list[str]) -> None:
@@ -293,7 +309,7 @@ class Bench:
         threading.Thread(target=self._listen, args=(self._process, self._responses, self._pushed), daemon=True).start()
         hello = {"protocol": PROTOCOL, "class_name": self.cls.__name__, "settings": self._settings, "timeout_ms": int(self.timeout * 1000)}
         try:
-            self._call(START_S, hello=hello | {"link": "tcp" if self._address else "own"})
+            self._call(START_S, hello=hello | {"link": self._link.kind, "address": self._link.target, "link_options": self._link.query})
         except Exception:
             self.kill()
             raise
@@ -320,14 +336,15 @@ class Bench:
     def _call(self, seconds: float, **request: Any) -> Any:
         assert self._process
         deadline = time.monotonic() + seconds
-        self._array_parts = []
+        remedy = '; if open() needs that long, give the class an open_timeout such as "1min"' if "open" in request else ""
+        self._array_parts, self._unfinished_setter = [], ""
         while True:
             if request:
                 self._process.send(pb.ToDriver(**request))
             try:
                 message = self._responses.get(timeout=max(0, deadline + GRACE_S - time.monotonic()))
             except queue.Empty:
-                message = pb.FromDriver(ended=f"it hung for {seconds + GRACE_S:g} s")
+                message = pb.FromDriver(ended=f"it hung for {seconds + GRACE_S:g} s{remedy}")
             match message.WhichOneof("kind"):
                 case "send" | "receive":
                     wait = message.receive / 1000 if message.HasField("receive") else self.timeout
@@ -335,6 +352,8 @@ class Bench:
                 case "array_part":
                     self._array_parts.append(message.array_part)
                     request = {}
+                case "unfinished_setter":
+                    self._unfinished_setter, request = message.unfinished_setter, {}
                 case "ended":
                     self.kill()
                     raise Crashed(message.ended)

@@ -25,7 +25,8 @@ class Drivers:
     def connect(self, name: str, device: Table) -> Table:
         """Starts the device's twin, and returns the keys that connect the driver to it."""
         link, settings = device["link"], self._settings.get(name)
-        is_tcp = link.startswith("tcp://")
+        # A twin replaces the instrument and its adapter, whichever address leads to them.
+        is_tcp = link.startswith(("tcp://", "visa://", "serial://"))
         if link != "none" and not is_tcp and settings is None:
             raise NotSimulated("its driver opens its own connection, which may lead to the real instrument; pass `settings` for it")
         code = self._find(device["code"].rpartition(" ")[0])

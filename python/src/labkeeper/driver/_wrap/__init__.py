@@ -21,6 +21,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from .._address import requirements as link_requirements
 from .._class import Value
 from .._effects import first_effect
 from .._keys import suggestion
@@ -36,13 +37,21 @@ PACKAGES = {"pymeasure": "pymeasure.instruments", "qcodes": "qcodes.instrument_d
 
 
 def wrap(
-    source: str, folder: Path, class_name: str | None, writable: list[str], read_only: list[str], arguments: dict[str, Value], link: str
+    source: str,
+    folder: Path,
+    class_name: str | None,
+    writable: list[str],
+    read_only: list[str],
+    arguments: dict[str, Value],
+    link: str,
+    *,
+    is_gate: bool = False,
 ) -> list[str]:
     """Creates the driver's directory, and returns a report for the user. Without any names, all quantities become read-only tags."""
     module, class_name = names(folder, class_name)
     with _quiet():
         library, path, cls = _find_class(source)
-        instrument, stand_in = _construct(library, cls, arguments, link)
+        instrument, stand_in = _construct(library, cls, arguments, link, is_gate)
         startup, opening = stand_in.commands(), library.opening(instrument, arguments)
         try:
             quantities, notes = _select(library, instrument, stand_in, writable, read_only)
@@ -55,7 +64,8 @@ def wrap(
     name = source.rpartition(":")[2].rpartition(".")[2]
     code = _source.driver(class_name, library, f"{path}.{name}", opening, startup, quantities)
     requirements = dict.fromkeys(_requirement(package) for package in (library.NAME, path.partition(".")[0]))
-    write_project(folder, [requirement for requirement in requirements if requirement], {f"{module}.py": code})
+    dependencies = [*filter(None, requirements), *(link_requirements(link) if link else ())]
+    write_project(folder, dependencies, {f"{module}.py": code})
     if startup:
         notes.append(f"warning: at every takeover, {name} sends {', '.join(map(repr, startup))}; check that this changes no output")
     if not link and library.DEPENDS_ON_RESPONSES:
@@ -108,7 +118,7 @@ def _find_class(source: str) -> tuple[Library, str, type]:
     raise ConfigError(f"{path} has no class {name}; {suggestion(name, classes)}")
 
 
-def _construct(library: Library, cls: type, arguments: dict[str, Value], link: str) -> tuple[Any, StandIn]:
+def _construct(library: Library, cls: type, arguments: dict[str, Value], link: str, is_gate: bool) -> tuple[Any, StandIn]:
     """Creates an instance. Without a link, it tries the responses that a constructor is likely to accept."""
     try:
         inspect.signature(cls.__init__).bind(None, *library.POSITIONAL, **arguments)  # type: ignore[misc]
@@ -116,7 +126,7 @@ def _construct(library: Library, cls: type, arguments: dict[str, Value], link: s
         raise ConfigError(f"{cls.__name__}: {error}; pass each further argument of its constructor as --arg NAME=VALUE") from None
     errors: list[BaseException] = []
     deadline = time.monotonic() + OPEN_S
-    for stand_in in [StandIn.connected(link)] if link else StandIn.guesses(cls):
+    for stand_in in [StandIn.connected(link, is_gate=is_gate)] if link else StandIn.guesses(cls):
         try:
             return library.construct(cls, stand_in, arguments), stand_in
         except (Exception, TooSlow) as error:
@@ -129,7 +139,9 @@ def _construct(library: Library, cls: type, arguments: dict[str, Value], link: s
     if link:
         raise ConfigError(f"{reason}; check that the instrument is at {link}")
     if stand_in.has_responded:
-        raise ConfigError(f"{reason}; it needs the real instrument's responses, so pass --link tcp://HOST:PORT")
+        raise ConfigError(
+            f"{reason}; it needs the real instrument's responses, so pass --link tcp://HOST:PORT, a VISA address or a serial port"
+        )
     raise ConfigError(f"{reason}; it does not work over a link, so write a driver with `labkeeper driver new`")
 
 
@@ -155,6 +167,8 @@ def _select(
         quantities.append(quantity)
         unanswered = stand_in.commands()
         quantity.effect = first_effect(stand_in.take_messages(), unanswered, is_setting=quantity.has_setter)
+        if quantity.is_writable and quantity.waits:
+            notes.append(_waiting_note(quantity))
         if quantity.effect:
             sent = "MEASure" if quantity.effect.lstrip(":").upper().startswith("MEAS") else repr(quantity.effect)
             result = f"it is write-only, and {name}_measured is" if quantity.is_writable else "it is"
@@ -166,6 +180,17 @@ def _select(
     if not named:
         notes.append("a query that the instrument does not know delays the other tags; delete the unneeded tags")
     return quantities, notes
+
+
+def _waiting_note(quantity: Quantity) -> str:
+    if not quantity.is_long:
+        return f"warning: the setter of {quantity.name} waits, and the tag has no readback; increase the device's timeout to cover it"
+    start = f"the setter of {quantity.name} waits for the instrument, so it may take {_source.SETTER_TIMEOUT}"
+    if quantity.stop:
+        return f"{start}; check that {quantity.stop}() halts the instrument, because a stop calls it"
+    if quantity.is_stepped:
+        return f"{start}; a stop ends its steps"
+    return f"warning: {start}, but the class has no method that halts the instrument; a stop fails until you complete stop_{quantity.name}"
 
 
 def _requirement(package: str) -> str | None:

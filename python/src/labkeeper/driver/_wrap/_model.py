@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
 from .._class import Value
+from ._waiting import stop_method, waits
 
 if TYPE_CHECKING:
     from ._stand_in import StandIn
@@ -38,6 +39,24 @@ class Quantity:
     is_writable: bool = False
     effect: str | None = None
     """A message of the getter that can change the instrument. Such a quantity is not polled."""
+    waits: bool = False
+    """Whether the setter may take longer than a device's timeout."""
+    is_stepped: bool = False
+    """Whether the library itself moves the value in small steps, so that the instrument rests when the setter ends."""
+    stop: str | None = None
+    """The path of the method that seems to halt a move."""
+
+    @property
+    def is_long(self) -> bool:
+        """Whether it gets a long setter, which needs a readback."""
+        return self.is_writable and self.waits and not self.effect
+
+    def find_wait(self, setter: Any, owner: Any, *others: Any) -> None:
+        """Examines the function that sets the quantity. It can call the methods of its `owner` and of `others`."""
+        if waits(setter, [owner, *others]):
+            self.waits, self.is_stepped = True, False
+            if method := stop_method(owner):
+                self.stop = self.path[: self.path.rfind(".") + 1] + method
 
     def set_limits(self, low: Any, high: Any) -> None:
         if is_number(low) and is_number(high) and -math.inf < low < high < math.inf:

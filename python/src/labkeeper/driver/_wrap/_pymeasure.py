@@ -114,6 +114,8 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
         unit=(unit[2] or _SPELLED_UNITS[unit[1].lower()]) if unit else "",
         has_setter=prop.fset is not None and definition.get("set_command", "") is not None,
     )
+    if not definition:
+        quantity.find_wait(prop.fset, owner)
     values, validator = definition.get("values", ()), definition.get("validator")
     if definition.get("map_values"):
         if isinstance(values, dict):  # Several keys may stand for one response. The getter returns the first of them.

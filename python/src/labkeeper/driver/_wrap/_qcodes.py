@@ -14,6 +14,7 @@ from .._class import Value
 from ._model import Quantity, Unsupported
 from ._source import keywords, literal
 from ._stand_in import StandIn
+from ._waiting import LONG_SLEEP_S
 
 # These imports are dynamic, so that type checks give the same result with and without QCoDeS.
 _instrument, _parameters, _validators = (importlib.import_module(f"qcodes.{name}") for name in ("instrument", "parameters", "validators"))
@@ -71,6 +72,11 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
         raise Unsupported("the class stores it instead of reading it from the instrument")
     label = "" if member.label == member.name else member.label
     quantity = Quantity(name, path, description=str(label), unit=str(member.unit or ""), has_setter=member.settable)
+    if member.settable:
+        quantity.is_stepped = bool(member.step and member.inter_delay)
+        quantity.waits = quantity.is_stepped or member.post_delay >= LONG_SLEEP_S
+        # A function that was passed as `set_cmd` is inside a `Command`.
+        quantity.find_wait(getattr(member.set_raw, "_cmd", member.set_raw), member.instrument, member.root_instrument, member)
     if member.val_mapping:
         quantity.set_choices(member.inverse_val_mapping.values(), is_mapped=True)
         stand_in.record(member.get)

@@ -15,8 +15,10 @@ WIDTH = 120
 NAME_CHARS_MAX = 56
 # A longer list of accepted values is not worth a comment.
 CHOICES_SHOWN_MAX = 20
+# The time limit of a setter that waits. It is the longest that a tag allows.
+SETTER_TIMEOUT = "1h"
 # A method with one of these names would hide a member of `Driver`, or a name that the class body uses.
-_RESERVED = {*dir(Driver), *keyword.kwlist, "instrument", "tag", "bool", "int", "float", "str", "dict", "enumerate"}
+_RESERVED = {*dir(Driver), *keyword.kwlist, "instrument", "action", "tag", "bool", "int", "float", "str", "dict", "enumerate"}
 _NUMBER_FUNCTION = '''\
 def _number(value: float | str) -> float:
     """SCPI instruments report an overflow or a missing value with these numbers. NaN makes the tag bad:no_value."""
@@ -60,6 +62,8 @@ def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
     if quantity.is_writable and quantity.kind is float and not quantity.choices and not quantity.effect:
         # Most classes send six significant digits. A fraction of the range would verify a small value that the instrument has ignored.
         keys.append("relative_tolerance=1e-05")
+    if quantity.is_long:
+        keys.append(f'stop="stop_{quantity.name}"')
     if quantity.effect:
         keys += ['access="w"', "poll=None"] if quantity.is_writable else ["poll=None"]
     elif quantity.has_setter and not quantity.is_writable:
@@ -87,7 +91,23 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     if kind == "str":
         setter += ['if ";" in value or not value.isprintable():', '    raise DeviceError(f"{value!r} would start another command")']
     setter.append(library.SET.format(path=quantity.path, value=f"{labels}[value]" if quantity.has_labels else "value"))
-    return [*lines, "", f"@{name}.write", f"def write_{name}(self, value: {kind}) -> None:", *_indented(setter)]
+    decorator = f'@{name}.write(timeout="{SETTER_TIMEOUT}")' if quantity.is_long else f"@{name}.write"
+    lines += ["", decorator, f"def write_{name}(self, value: {kind}) -> None:", *_indented(setter)]
+    return [*lines, "", "@action", f"def stop_{name}(self) -> None:", *_indented(_stop(quantity))] if quantity.is_long else lines
+
+
+def _stop(quantity: Quantity) -> list[str]:
+    """Returns the body of a stop action. The runtime ends the setter before it."""
+    docstring = f'"""Stops the move of {quantity.name}"""'
+    if quantity.stop:
+        return [docstring, f"self.instrument.{quantity.stop}()"]
+    if quantity.is_stepped:
+        return [docstring, "# The instrument keeps the setter's last step."]
+    return [
+        docstring,
+        "# Replace this with the command that halts the instrument.",
+        'raise DeviceError("the setter has ended, but the driver has no command that halts the instrument")',
+    ]
 
 
 def driver(class_name: str, library: Library, wrapped: str, opening: list[str], startup: list[str], quantities: list[Quantity]) -> str:
@@ -106,9 +126,10 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
     constants, taken = [], {name.lower() for name in _RESERVED}
     for quantity in quantities:
         name = re.sub(r"[^A-Za-z0-9_]", "_", quantity.name)[-NAME_CHARS_MAX:].lstrip("_0123456789") or "value"
-        while {name.lower(), f"write_{name}".lower()} & taken:
+        forms = ["{}", "write_{}", *(["stop_{}", "{}_done", "{}_progress"] if quantity.is_long else [])]
+        while {form.format(name).lower() for form in forms} & taken:
             name += "_"
-        taken |= {name.lower(), f"write_{name}".lower()}
+        taken |= {form.format(name).lower() for form in forms}
         quantity.name, labels = name, f"{name.upper()}_LABELS"
         constants += [f"{labels} = {literal(quantity.choices)}"] if quantity.has_labels else []
         body += _methods(quantity, name, labels, library)
@@ -118,7 +139,7 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
         "",
         f"from {module} import {imported}" + (f" as {alias}" if alias != imported else ""),
         "",
-        f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, tag",
+        f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, {'action, ' if '@action' in body else ''}tag",
         *(["", *constants] if constants else []),
         *(["", "", _NUMBER_FUNCTION] if any("return _number(" in line for line in body) else []),
         "",

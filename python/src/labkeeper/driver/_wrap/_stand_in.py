@@ -6,15 +6,15 @@ import contextlib
 import itertools
 import numbers
 import re
-import socket
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
+from .._address import LINK_HELP, check_installed, parse
 from .._link import Link
 from .._port import ConfigError
-from .._twin import host_port
+from .._transports import TRANSPORTS, SocketTransport, Transport
 from ..bench import OPEN_S
 from ._model import Unsupported
 
@@ -35,7 +35,7 @@ class StandIn(Link):
         self.resource: Any = None
         """The PyVISA resource that the class uses, if any. The class sets its terminator."""
         self._model, self._response = model, response
-        self._socket: socket.socket | None = None
+        self._real: Transport | None = None
         self._sent: list[str] = []
         self._is_probing = False
         self._queries: set[int] = set()
@@ -50,21 +50,26 @@ class StandIn(Link):
             yield cls(name[start:], response)
 
     @classmethod
-    def connected(cls, link: str) -> StandIn:
+    def connected(cls, link: str, *, is_gate: bool) -> StandIn:
         """Returns a stand-in that relays to the real instrument until `disconnect` is called."""
-        if not link.startswith("tcp://"):
-            raise ConfigError(f"{link!r} is not tcp://HOST:PORT")
+        address = parse(link)
+        if not (transport := SocketTransport if address.kind == "tcp" else TRANSPORTS.get(address.kind)):
+            raise ConfigError(f"{link!r} is not {LINK_HELP}")
+        check_installed(link)
         stand_in = cls("", "0")
+        stand_in._real = transport(address, round(OPEN_S * 1000))
+        if isinstance(stand_in._real, SocketTransport):
+            stand_in._real.is_gate = is_gate
         try:
-            stand_in._socket = socket.create_connection(host_port(link.removeprefix("tcp://")), OPEN_S)
+            stand_in._real.connect()
         except OSError as error:
-            raise ConfigError(f"{link}: {error.strerror or error}; check the instrument's address") from None
+            raise ConfigError(f"{error}; check the instrument's address") from None
         return stand_in
 
     def disconnect(self) -> None:
-        if self._socket:
-            self._socket.close()
-        self._socket = None
+        if self._real:
+            self._real.disconnect()
+        self._real, self._has_message_ended = None, False
 
     def restart_clock(self) -> None:
         self._deadline, self._messages = time.monotonic() + OPEN_S, 0
@@ -111,19 +116,18 @@ class StandIn(Link):
     def _send(self, data: bytes, *, afresh: bool) -> None:
         self._count_message()
         self._sent.append(data.decode("latin-1").strip())
-        if self._socket:
-            self._socket.sendall(data)
+        if self._real:
+            self._real.send(data)
         else:
             self._input_buffer.clear()
 
     def _receive(self) -> bytes:
         self._count_message()
         self.has_responded = True
-        if self._socket:
+        if self._real:
             self._queries.add(len(self._sent) - 1)
-            if data := self._socket.recv(16384):
-                return data
-            raise ConnectionError("the instrument closed the connection")
+            data, self._has_message_ended = self._real.receive(), self._real._has_message_ended
+            return data
         if len(self._sent) - 1 in self._queries:
             raise TimeoutError("the stand-in responds once to each message")
         self._queries.add(len(self._sent) - 1)

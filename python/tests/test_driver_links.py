@@ -1,0 +1,392 @@
+"""VISA and serial links, shared links, long setters and the timeout of `open()`. The instrument's state decides."""
+
+import contextlib
+import os
+import random
+import signal
+import subprocess
+import sysconfig
+import termios
+import tomllib
+from pathlib import Path
+
+import pytest
+from adapters import GpibAdapter, Line, Vxi11Server, serial_port
+from conftest import LONG_LEASE
+from harness import PROGRAM, Site, free_port, until
+from rigging import HEAD, good, running, seen, serving, tool
+from test_actions_site import add_device
+
+import labkeeper
+from labkeeper.driver import Driver, _address, action, tag
+from labkeeper.driver._code import Code
+from labkeeper.driver._new import write_project
+from labkeeper.driver._port import ConfigError
+from labkeeper.driver._transports import TRANSPORTS
+from labkeeper.driver._wrap import wrap
+from labkeeper.driver.bench import Bench, Crashed
+
+CODE = Code(Path(__file__).parent / "linked")
+
+
+def interlock(*tags):
+    return f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/opened < 1"\ntags = {list(tags)}\nmax_age = "1m"\n'
+
+
+@pytest.fixture(scope="module")
+def env(tmp_path_factory):
+    """Installs the driver. It gets pyserial and PyVISA from this Python, so that nothing is downloaded."""
+    directory = tmp_path_factory.mktemp("drivers")
+    tool("install", CODE.folder, LABKEEPER_DRIVERS=str(directory))
+    (next(directory.glob("*/lib/*/site-packages")) / "test-packages.pth").write_text(sysconfig.get_path("purelib"))
+    return {"LABKEEPER_DRIVERS": str(directory)}
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+def link_to(stack, twin, kind):
+    if kind in ("serial", "visa-serial"):
+        path = stack.enter_context(serial_port(twin))
+        return f"serial://{path}" if kind == "serial" else f"visa://ASRL{path}::INSTR"
+    if kind == "vxi-11":
+        return f"visa://{stack.enter_context(Vxi11Server(twin)).resource}"
+    address = stack.enter_context(serving(lambda: twin)).address
+    return f"tcp://{address}" if kind == "tcp" else f"visa://TCPIP::{address.replace(':', '::')}::SOCKET"
+
+
+def start(stack, tmp_path, env, text):
+    site = stack.enter_context(Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env))
+    return site, stack.enter_context(labkeeper.Lab(site.endpoints, timeout=60))
+
+
+def site_check(tmp_path, text):
+    (tmp_path / "site.toml").write_text(text)
+    result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True)
+    return result.stdout + result.stderr if result.returncode else ""
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        ("10.1.0.7:5025", "tcp://10.1.0.7:5025"),
+        ("[::1]:5025", "tcp://[::1]:5025"),
+        ("GPIB0::24::INSTR", "visa://GPIB0::24::INSTR"),
+        ("ASRL/dev/ttyS0::INSTR?baud=300", "visa://ASRL/dev/ttyS0::INSTR?baud=300"),
+        ("/dev/ttyUSB0?format=7E1&gpib=5", "serial:///dev/ttyUSB0?format=7E1&gpib=5"),
+        ("COM3", "serial://COM3"),
+        ("rfc2217://moxa:4001", "serial://rfc2217://moxa:4001"),
+    ],
+)
+def test_address_gets_the_form_of_the_site_file(typed, stored):
+    assert _address.normalize(typed) == stored
+
+
+def test_node_and_tools_accept_the_same_links(tmp_path):
+    rng = random.Random(54)
+    starts = ["tcp://h:1", "tcp://h", "host://h:2", "visa://GPIB0::1", "visa://", "serial:///dev/x", "serial://x", "serial://COM1"]
+    options = ["baud=9600", "baud=0", "baud=+1", "format=8N1", "format=9N1", "flow=rtscts", "flow=", "backend=@py", "backend=/x.so"]
+    options += ["gpib=30", "gpib=31", "gpib=07", "gpib", "x=1"]
+    text, is_valid = HEAD, {}
+    for number in range(300):
+        link = rng.choice(starts).replace("h:", f"h{number}:").replace("/x", f"/x{number}").replace("1", f"1{number}")
+        link += "?" * bool(chosen := rng.choices(options, k=rng.randrange(3))) + "&".join(chosen)
+        try:
+            is_valid[number] = _address.normalize(link) == link
+        except ConfigError:
+            is_valid[number] = False
+        # A link that is not even well-formed would hide the findings about all others.
+        if not link.startswith(("tcp://h?", "visa://?")) and link not in ("tcp://h", "visa://"):
+            keys = f'segment = "hall"\ndriver = "python"\ncode = "a 1"\ndigest = "{"a" * 32}"\nclass = "A"\nlink = "{link}"\n'
+            text += f"[devices.d{number}]\n{keys}"
+    report = site_check(tmp_path, text)
+    for name in tomllib.loads(text)["devices"]:
+        assert (f"devices.{name}.link" not in report) == is_valid[int(name[1:])], name
+    assert 30 < sum(is_valid.values()) < 270
+
+
+def test_site_check_refuses_a_link_that_cannot_be_shared(tmp_path):
+    text = add_device(HEAD + "[segments.yard]\n", CODE, "a", "Door", "serial:///dev/ttyS0?baud=300&gpib=1")
+    assert not site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?gpib=2&baud=300"))
+    assert "differs from that of a" in site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=600"))
+    assert "one segment" in site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard"))
+
+
+@pytest.mark.parametrize("dependencies", ["", "dependencies = []\n", 'dependencies = [\n  "numpy", # arrays\n  "PyVISA>=1",\n]\n'])
+def test_packages_of_a_link_are_added_to_the_project_once(tmp_path, dependencies):
+    (tmp_path / "pyproject.toml").write_text(f'[project]\nname = "a"\n{dependencies}')
+    assert "pyserial" in _address.add_requirements(tmp_path, "ASRL1::INSTR")
+    assert _address.add_requirements(tmp_path, "ASRL1::INSTR") == []
+    assert (tmp_path / "pyproject.toml").read_text().lower().count('"pyvisa') == 2
+
+
+@pytest.mark.parametrize("kind", ["serial", "visa-serial", "visa-socket", "vxi-11"])
+def test_bench_reads_and_writes_over_the_link(stack, kind):
+    line = Line(V=12)
+    bench = stack.enter_context(Bench(CODE.folder, "Supply", link=link_to(stack, line, kind).partition("://")[2], timeout=20))
+    bench.write("amps", 3)
+    assert (bench.read("volts"), bench.read("amps"), line.writes) == (12, 3, ["I +3"])
+
+
+def test_visa_resource_of_a_visa_link_reads_to_the_end_flag_and_has_a_status_byte(stack):
+    server = stack.enter_context(Vxi11Server(Line(V=12)))
+    link = TRANSPORTS["visa"](_address.parse(server.resource), 20_000)
+    link.connect()
+    resource = link.visa(read_termination=None)
+    assert (resource.query("V?"), resource.read_stb(), server.links) == ("12", 16, 1)
+    link.disconnect()
+    assert server.links == 0
+
+
+def test_serial_port_gets_its_settings_and_explains_failures(stack, tmp_path):
+    path = stack.enter_context(serial_port(Line()))
+    link = TRANSPORTS["serial"](_address.parse(f"{path}?baud=19200&format=8N2"), 1000)
+    link.connect()
+    stack.callback(link.disconnect)
+    _, _, flags, _, speed, _, _ = termios.tcgetattr(link._connection.fd)
+    assert (speed, flags & termios.CSTOPB, flags & termios.HUPCL) == (termios.B19200, termios.CSTOPB, 0)
+    for target, reason in ((path, "is using it"), (tmp_path / "none", "no such port"), (__file__, "not a serial port")):
+        with pytest.raises(OSError, match=reason):
+            TRANSPORTS["serial"](_address.parse(str(target)), 1000).connect()
+
+
+def test_wrap_takes_a_serial_port_and_adds_its_package(stack, tmp_path):
+    wrap("pymeasure:keithley.Keithley2000", tmp_path / "meter", None, [], ["voltage_range"], {}, link_to(stack, Line(), "serial"))
+    assert "pyserial" in Code(tmp_path / "meter").dependencies
+
+
+def test_run_uses_a_serial_gate_and_a_missing_claim_is_explained(stack, tmp_path):
+    path, address = stack.enter_context(serial_port(Line(V=12))), f"127.0.0.1:{free_port()}"
+    stack.enter_context(running(PROGRAM, "gate", "--listen", address, "--serial", path, "--line=9600,8N1", "--state", tmp_path / "state"))
+    run = ["run", CODE.folder, "--class=Supply", f"--link={address}", "--count=1", "--timeout=20s"]
+    until(lambda: "volts  12.0" in tool(*run, "--gate"), "the gate relays")
+    assert "fence = { gate" in tool(*run)
+
+
+def readings_while(lab, tags, fault):
+    """Returns the good values of the tags from before a fault until all have recovered."""
+    values = {name: set() for name in tags}
+    subscription = lab.on(tags, lambda reading: values[reading.tag].update([reading.value] * reading.is_good), hz=50)
+    fault()
+    for name in tags * 3:
+        values[name].add(until(lambda name=name: lab.measure(name).is_good and lab.measure(name), f"{name} recovers").value)
+    subscription.cancel()
+    return list(values.values())
+
+
+def test_late_response_shifts_no_reading_on_any_link(stack, tmp_path, env):
+    lines = {kind: Line(V=12, I=3) for kind in ("serial", "visa-serial")}
+    links = {kind: link_to(stack, line, kind) for kind, line in lines.items()}
+    server = stack.enter_context(Vxi11Server(Line(V=12, I=3)))
+    text = add_device(HEAD, CODE, "vxi-11", "Supply", f"visa://{server.resource}", timeout="2s")
+    for kind, link in links.items():
+        text = add_device(text, CODE, kind, "Supply", link, timeout="2s")
+    _, lab = start(stack, tmp_path, env, text)
+    tags = [f"hall/{kind}/{name}" for kind in (*links, "vxi-11") for name in ("volts", "amps")]
+    assert [good(lab, name) for name in tags] == [12, 3] * 3
+
+    def delay_responses():
+        server.misses_read = True
+        for line in lines.values():
+            line.late.add("V?")
+        until(lambda: not server.misses_read and not any(line.late for line in lines.values()), "a response is late")
+
+    assert readings_while(lab, tags, delay_responses) == [{12}, {3}] * 3
+
+
+@pytest.mark.parametrize("kind", ["tcp", "serial"])
+def test_instruments_share_a_gpib_adapter(stack, tmp_path, env, kind):
+    adapter = GpibAdapter({8: Line(V=8, I=1), 24: Line(V=24, I=2)})
+    link, text = link_to(stack, adapter, kind), HEAD
+    for address in adapter.instruments:
+        text = add_device(text, CODE, f"m{address}", "Supply", f"{link}?gpib={address}", timeout="2s")
+    _, lab = start(stack, tmp_path, env, text)
+    tags = [f"hall/m{address}/{name}" for address in adapter.instruments for name in ("volts", "amps")]
+    assert [good(lab, name) for name in tags] == [8, 1, 24, 2]
+    lab.set("hall/m24/amps", 5, wait="verified")
+    assert [line.writes for line in adapter.instruments.values()] == [[], ["I +5"]]
+
+    def miss_read():
+        adapter.misses_read = True
+        until(lambda: not adapter.misses_read, "a response stays in its instrument")
+
+    assert readings_while(lab, tags, miss_read) == [{8}, {1}, {24}, {5}]
+    assert adapter.settings["savecfg"] == "0"
+
+
+def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_path, env):
+    line = Line(aV=1, aI=2, bV=3, bI=4)
+    link = link_to(stack, line, "tcp")
+    text = add_device(HEAD, CODE, "door", "Door", "own") + interlock("hall/b/amps")
+    for unit in "ab":
+        text = add_device(text, CODE, unit, "Supply", link, settings={"unit": unit}, timeout="2s")
+    site, lab = start(stack, tmp_path, env, text)
+    tags, pid = [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")], good(lab, "hall/b/pid")
+    assert [good(lab, f"hall/{unit}/beat") for unit in "ab"] == ["a", "b"]
+    lab.set("hall/b/amps", 4, wait="verified")
+
+    def delay_response():
+        line.late.add("aI?")
+        until(lambda: not line.late, "a response is late")
+
+    assert readings_while(lab, tags, delay_response) == [{1}, {2}, {3}, {4}]
+    os.kill(killed := good(lab, "hall/a/pid"), signal.SIGKILL)
+    good(lab, "hall/a/pid", lambda new: new != killed)
+
+    line.silent = "a"
+    seen(lab, "hall/a/volts", lambda reading: not reading.is_good)
+    lab.set("hall/b/amps", 6, wait="verified")
+    # The line is now busy with an `open()` that does not return.
+    site.apply(add_device(text, CODE, "c", "SlowStart", link, settings={"unit": "c"}, open_timeout="2m"))
+    until(lambda: line.values["cOPENING"], "the new device opens")
+    lab.set("hall/door/opened", 1)
+    until(lambda: line.values["bI"] == 0, "the safe value arrives")
+    line.values["cREADY"] = 1
+    good(lab, "hall/c/volts")
+    assert good(lab, "hall/b/pid") == pid
+
+
+def test_open_has_its_own_timeout(stack, tmp_path, env):
+    (tmp_path / "site.toml").write_text(HEAD)
+    link = link_to(stack, line := Line(), "tcp")
+    tool("tags", CODE.folder, "--site", tmp_path / "site.toml", "--device=slow", "--segment=hall", "--class=SlowStart", f"--link={link}")
+    text = (tmp_path / "site.toml").read_text()
+    assert 'open_timeout = "2min"' in text
+    site, lab = start(stack, tmp_path / "site", env, text.replace('"2min"', '"100ms"'))
+    seen(lab, "hall/slow/volts", lambda reading: "increase `open_timeout`" in reading.why)
+    line.values["READY"] = 1
+    site.apply(text)
+    good(lab, "hall/slow/volts")
+
+
+@pytest.mark.parametrize("kind", ["tcp", "serial"])
+def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_restart(stack, tmp_path, env, kind):
+    link = link_to(stack, line := Line(V=12), kind)
+    text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field", "hall/m/sweep")
+    _, lab = start(stack, tmp_path, env, text)
+
+    def begin(value):
+        line.writes.clear()
+        command = lab.set("hall/m/field", value, wait="written")
+        good(lab, "hall/m/field_progress", f"setting {value:.1f}".__eq__)
+        return command
+
+    command = begin(1)
+    lab.set("hall/m/amps", 2, wait="verified")
+    assert (lab.measure("hall/m/volts").value, lab.measure("hall/m/field_done").value) == (12, False)
+    line.values["FIELD"] = 1
+    command.wait(60, until="verified")
+    assert line.writes == ["TARGET 1", "I +2", "CLEANUP 1"]
+
+    begin(2)
+    assert lab.stop("hall/m/field")
+    assert line.writes[:3] == ["TARGET 2", "CLEANUP 1", "HALT 1"]
+
+    command = begin(3)
+    line.values["QUENCH"] = 1
+    with pytest.raises(labkeeper.VerifyFailed, match="has quenched"):
+        command.wait(60, until="verified")
+    line.values["QUENCH"] = 0
+
+    # The readback matches, but the rest of the setter has never run.
+    command = begin(4)
+    os.kill(pid := good(lab, "hall/m/pid"), signal.SIGSTOP)
+    line.values["FIELD"] = 4
+    os.kill(pid, signal.SIGKILL)
+    with pytest.raises(labkeeper.VerifyFailed, match="restarted"):
+        command.wait(60, until="verified")
+
+    line.values["GO"] = 1
+    lab.set("hall/m/sweep", 1000, wait="written")
+    good(lab, "hall/m/sweep_progress", lambda text: text not in ("", "at 0", "at 1", "at 2"))
+    begin(5)
+    lab.set("hall/door/opened", 1)
+    until(lambda: line.values["SWEEP"] == 0 and "CLEANUP 1" in line.writes, "the safe value is reached in steps")
+    steps = [float(write.split()[1]) for write in line.writes[line.writes.index("HALT 1") :] if write.startswith("SWEEP")]
+    assert steps == sorted(steps, reverse=True) and len(steps) > 2
+
+
+def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):
+    source = """
+import time
+from labkeeper.driver import Driver, action, tag
+class Slow(Driver):
+    @tag(stop="halt")
+    def level(self) -> float:
+        return float(self.link.ask("L?"))
+    @level.write(timeout="1s")
+    def write_level(self, value: float) -> None:
+        self.link.tell("V?")
+        time.sleep(0.01)
+        self.link.tell(f"COPY {self.link.line()}")
+        time.sleep(3000)
+    @action
+    def halt(self) -> None: ...
+"""
+    write_project(tmp_path / "pausing", [], {"pausing.py": source})
+    line = Line(V=12)
+    bench = stack.enter_context(Bench(tmp_path / "pausing", link=link_to(stack, line, "tcp"), timeout=20))
+    with pytest.raises(OSError, match="exceeded its timeout of 1s"):
+        bench.write("level", 1)
+    assert line.writes == ["COPY 12"]
+
+
+def test_bench_names_open_timeout_when_open_hangs(tmp_path):
+    source = "import time\nfrom labkeeper.driver import *\nclass A(Driver):\n    open_timeout = '1ms'\n    x = Pushed(int)\n"
+    write_project(tmp_path / "hanging", [], {"hanging.py": source + "    def open(self): time.sleep(3000)\n"})
+    with Bench(tmp_path / "hanging", link="own", timeout=600) as bench, pytest.raises(Crashed, match="open_timeout"):
+        bench.open()
+
+
+def test_long_setter_needs_a_timeout_and_a_stop_action():
+    def define(timeout=None, **keys):
+        class Stage(Driver):
+            @tag(**keys)
+            def x(self) -> float: ...
+
+            @x.write(timeout=timeout)
+            def write_x(self, value):
+                yield
+
+            @action
+            def halt(self): ...
+
+    define("1h", stop="halt")
+    for timeout, keys, remedy in ((None, {}, "time limit"), ("1h", {}, "add stop="), ("2h", {"stop": "halt"}, "at most 1h")):
+        with pytest.raises(TypeError, match=remedy):
+            define(timeout, **keys)
+
+
+def test_wrap_makes_a_waiting_setter_long(tmp_path, monkeypatch):
+    (tmp_path / "coils.py").write_text("""
+from time import sleep
+from pymeasure.instruments import Instrument
+class Coil(Instrument):
+    def __init__(self, adapter):
+        super().__init__(adapter, "coil")
+    rate = Instrument.control("RATE?", "RATE %g", "The rate")
+    def _wait(self, value):
+        while self.field != value:
+            sleep(0.01)
+    def _set(self, value):
+        self.write(f"FIELD {value}")
+        self._wait(value)
+    field = property(lambda self: float(self.ask("FIELD?")), _set)
+class PausingCoil(Coil):
+    def pause(self):
+        self.write("PAUSE 1")
+""")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    assert "a stop fails until" in " ".join(wrap("pymeasure:coils.Coil", tmp_path / "plain_coil", None, ["field"], [], {}, ""))
+    notes = wrap("pymeasure:coils.PausingCoil", tmp_path / "pausing_coil", None, ["field", "rate"], [], {}, "")
+    assert [note for note in notes if "waits" in note] == [
+        "the setter of field waits for the instrument, so it may take 1h; check that pause() halts the instrument, because a stop calls it"
+    ]
+    with serving(Line) as server, Bench(tmp_path / "pausing_coil", link=server.address, timeout=20) as bench:
+        bench.write("field", 2)
+        bench.run("stop_field")
+        assert (bench.read("field"), server.twin.writes) == (2, ["FIELD 2.0", "PAUSE 1"])
