@@ -41,6 +41,9 @@ def _device(driver: Driver, port: Port) -> Keys:
     connections: dict[str, Keys] = {
         "": {"address": port.address},
         "tcp": code | {"link": f"tcp://{port.address}"},
+        "visa": code | {"link": f"visa://TCPIP::{port.address.replace(':', '::')}::SOCKET"},
+        # A pseudo-terminal would be the same on all machines, and has no cable to pull.
+        "serial": code | {"link": f"serial://socket://{port.address}"},
         "own": code | {"link": "own", "settings": {"address": port.address, "timeout": TIMEOUT_S * 0.8}},
         "host": code | {"link": f"host://{HOST_ADDRESS}"},
     }
@@ -64,6 +67,7 @@ def standard(plant: Plant, plc_home: str) -> Keys:
         name, path = driver.name, f"{driver.name}/{driver.name}"
         segments[name], devices[name] = {"home": "lab-a"}, _device(driver, plant.ports[name])
         interlocks[f"door-{name}"] = INTERLOCK | {"require": f"plant/plc/door-{name} == 0", "tags": [f"{path}/heater", f"{path}/target"]}
+        interlocks[f"door-{name}"]["tags"] += [f"{path}/creep"] if driver.link else []
         interlocks[f"valve-{name}"] = INTERLOCK | {"require": f"{path}/sensor < {SENSOR_LIMIT}", "tags": [f"plant/plc/valve-{name}"]}
         plc_tags[f"valve-{name}"] |= {"access": "rw", "safe": 0}
         computed_tags[name] = {"expr": f"2 * {path}/sensor"}

@@ -112,9 +112,9 @@ class Device:
         self.site.expect_interlock(self.door, "tripped")
 
     def bus_task(self) -> str:
-        """Returns the path of the task that runs the driver on lab-a. It ends with a port, or else with the device's name."""
+        """Returns the path of the task that runs the driver on lab-a. It ends with an address or the device's name."""
         tree = self.site.must("tree", "lab-a", "--json")
-        [path] = set(re.findall(rf'"node/(ownership/segments/{self.name}/[^"]*(?::\d+|{self.name}))"', tree))
+        [path] = set(re.findall(rf'"node/(ownership/segments/{self.name}/[^"]*(?::\d+|::SOCKET|{self.name}))"', tree))
         return f"lab-a/{path}"
 
     def status(self, tag: str) -> Keys:

@@ -15,7 +15,7 @@ class Lacks(Enum):
     CODE = "The driver runs no user code."
     BUSY = "The driver treats every refusal as final, so it does not retry a refused write."
     DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
-    ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
+    ADDRESS = "Only the driver's process connects to the instrument, so a standby cannot check its path beforehand."
     SHARING = "A device of this driver never shares its connection."
     PUSHES = "The device is only polled."
 
@@ -38,7 +38,7 @@ class Driver:
 
 
 def _python(title: str, link: str, *lacks: Lacks) -> Driver:
-    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, Lacks.SHARING, *lacks}, link=link)
+    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, *lacks}, link=link)
 
 
 POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES}
@@ -52,8 +52,10 @@ DRIVERS = [
     Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY}, opcua.KEYS),
     Driver("SECoP", "secop", secop.serve, secop.source, {Lacks.CODE}, secop.KEYS),
     _python("Python, node's link", "tcp"),
-    _python("Python, own link", "own", Lacks.ADDRESS),
-    _python("Python, driver host", "host"),
+    _python("Python, VISA", "visa", Lacks.ADDRESS),
+    _python("Python, serial", "serial", Lacks.ADDRESS),
+    _python("Python, own link", "own", Lacks.ADDRESS, Lacks.SHARING),
+    _python("Python, driver host", "host", Lacks.SHARING),
 ]
 # The drivers to which no rule can apply.
 EXEMPT = {

@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 import sys
+import sysconfig
 import threading
 from pathlib import Path
 
@@ -38,6 +39,8 @@ class Plant:
         self._host: subprocess.Popen[bytes] | None = None
         self._tool = [sys.executable, "-m", "labkeeper.driver"]
         subprocess.run([*self._tool, "install", CODE.folder, "--into", self.installed], check=True)
+        # The driver gets pyserial and PyVISA from this Python, because the namespace has no package index.
+        (next(self.installed.glob("*/lib/*/site-packages")) / "test-packages.pth").write_text(sysconfig.get_path("purelib"))
         loop = asyncio.new_event_loop()
         threading.Thread(target=loop.run_forever, daemon=True).start()
         asyncio.run_coroutine_threadsafe(self._serve(), loop).result()

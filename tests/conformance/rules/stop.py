@@ -46,6 +46,21 @@ def retries(device: Device) -> None:
     assert device.instrument.values["done"]
 
 
+@check(ONE_NODE, unless=Lacks.CODE)
+def long_setter(device: Device) -> None:
+    """A stop and a tripped interlock each end a long setter, and polls continue while it runs"""
+    for end in (lambda: device.send("halt").outcome(), device.trip):
+        command = device.send("creep", new_value())
+        device.expect_write("creep", command.sent, count=2)
+        device.await_polls(1)
+        end()
+        assert command.outcome() != "verified"
+        device.expect_write("halt", command.sent)
+        device.await_polls(2)
+        writes = [write.name for write in device.instrument.writes if write.time > command.sent]
+        assert "creep" not in writes[writes.index("halt") :], writes
+
+
 @check(SEPARATE_OWNERS)
 def interlock(device: Device) -> None:
     """A tripped interlock stops a move"""

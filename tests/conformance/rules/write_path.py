@@ -26,19 +26,20 @@ def deadline(device: Device) -> None:
 
 @check(SEPARATE_OWNERS, full=CLUSTERS, ends_site=True)
 def lease(device: Device) -> Steps:
-    """Ramps and long actions stop writing when the lease ends"""
+    """Ramps, long actions and long setters stop writing when the lease ends"""
     site, began = device.site, time.time()
     if Lacks.CODE in device.driver.lacks:
         device.send("heater", 1e6, rampPerS=5)
     else:
         device.send("bake")
+        device.expect_write("creep", device.send("creep", new_value()).sent, count=2)
     device.expect_write("heater", began, count=2)
     # Without a quorum, no other node can continue the ramp.
     yield lambda: [site.nodes[name].machine.pull("lan") for name in ("lab-a", "lab-b")]
     # The instrument logs a write a little after it was sent.
     end = time.time() + LEASE_S + TIMEOUT_S
     expect("the lease has ended", time.time, lambda now: now > end + 1)
-    late = device.instrument.written("heater", end)
+    late = device.instrument.written("heater", end) + device.instrument.written("creep", end)
     yield site.plant.repair
     device.await_polls(1)
     assert not late

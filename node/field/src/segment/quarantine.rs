@@ -3,6 +3,7 @@
 
 use super::Segment;
 use labkeeper_machine::{LogCommand, Machine};
+use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Epoch, Name, NodeId};
 use labkeeper_supervision::{ChildStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +63,7 @@ pub fn bus_states<'a>(
 }
 
 fn find_bus<'a>(segment: &Segment, address: &str, segments_path: &str, tree: &'a [ChildStatus]) -> Option<&'a ChildStatus> {
-    let path = format!("{segments_path}/{}/{address}", segment.name);
+    let path = format!("{segments_path}/{}/{}", segment.name, DeviceSpec::bus_name(address));
     tree.iter().find(|child| child.path == path)
 }
 

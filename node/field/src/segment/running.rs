@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, join_all};
 use labkeeper_drivers::bus::{BusHandle, KeptBus};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::SHUT_DOWN_TIMEOUT;
-use labkeeper_model::site::SiteSpec;
+use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_supervision::{ChildError, Children, CommandError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,7 +112,7 @@ impl RunningSegment {
         self.closing.insert(address.clone(), bus.clone());
         self.waits.spawn(async move {
             let kept = end.await;
-            match children.stop_child(&address).await {
+            match children.stop_child(&DeviceSpec::bus_name(&address)).await {
                 Err(stuck @ CommandError::Stuck(_)) => Err(stuck),
                 _ => Ok(Ended::Bus { address, kept }),
             }
@@ -133,7 +133,7 @@ impl RunningSegment {
                 (old.spec().address == *address && !is_kept)
                     || old.spec().devices.keys().any(|name| bus.0.spec().devices.contains_key(name))
             };
-            if tree.contains(&format!("{}/{address}", self.children.path())) || closing.iter().any(overlaps) {
+            if tree.contains(&format!("{}/{}", self.children.path(), DeviceSpec::bus_name(address))) || closing.iter().any(overlaps) {
                 continue;
             }
             match self.children.start_child(bus_child(address, bus.clone(), self.kept.remove(address))).await {

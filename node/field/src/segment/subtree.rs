@@ -18,6 +18,7 @@ use super::interlocks;
 use super::read_only::ReadOnlySegment;
 use super::{Buses, Segment};
 use labkeeper_drivers::bus::{BusFactory, BusHandle, KeptBus};
+use labkeeper_model::site::DeviceSpec;
 use labkeeper_supervision::{Backoff, ChildError, ChildSpec, Context, MailboxStats, OnGiveUp, Restart, Strategy, SupervisorSpec};
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,6 +117,6 @@ pub(super) fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory
         backoff: Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER }),
         hang_after: Some(hang_after),
         on_give_up: OnGiveUp::Quarantine,
-        ..ChildSpec::worker(address, run)
+        ..ChildSpec::worker(DeviceSpec::bus_name(address), run)
     }
 }

@@ -240,6 +240,14 @@ impl DeviceSpec {
         format!("computed:{device}")
     }
 
+    /// Returns the name of the bus at an address in the supervision tree. A `/` would separate the parts of its path. Only the names of
+    /// buses have a `:`, so no address can take the name of another task.
+    #[must_use]
+    pub fn bus_name(address: &str) -> String {
+        let name = address.replace('/', ":");
+        if name.contains(':') { name } else { format!("link:{name}") }
+    }
+
     /// Returns the poll interval of one of the device's tags.
     #[must_use]
     pub fn poll_interval(&self, tag: &TagSpec) -> Duration {

@@ -60,6 +60,8 @@ def parse(text: str) -> Address:
     kind, separator, target = location.partition("://")
     if not separator or kind not in _ADDRESSES:
         kind, target = next((kind for kind, form in _SHORT_FORMS.items() if re.fullmatch(form, location, re.ASCII)), ""), location
+    if kind in ("tcp", "host") and not re.fullmatch(_HOST_PORT, target, re.ASCII):
+        raise ConfigError(f"{target!r} is not HOST:PORT; write the link like {kind}://10.1.0.7:5025")
     if not kind or not re.fullmatch(_ADDRESSES[kind], target, re.ASCII):
         raise ConfigError(f"{text!r} is not a valid link; use {LINK_HELP}, or own if the class connects by itself")
     return Address(kind, target, parse_options(kind, query))

@@ -8,6 +8,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Quarantine;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
+use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, msg};
 
 impl Machine {
@@ -55,10 +56,10 @@ impl Machine {
     #[must_use]
     pub fn quarantine_remedy(&self, device: &str) -> Option<String> {
         let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
-        let (node, address) = (self.node_name(*node), &self.site.devices.get(device)?.address);
+        let (node, bus) = (self.node_name(*node), DeviceSpec::bus_name(&self.site.devices.get(device)?.address));
         Some(format!(
             "Find the cause with `labkeeper tree {node}`, and fix it. \
-             Then run `labkeeper tree release {node}/ownership/segments/{segment}/{address}`. \
+             Then run `labkeeper tree release {node}/ownership/segments/{segment}/{bus}`. \
              A device that was quarantined for its own failures is also retried every few minutes."
         ))
     }

@@ -1,4 +1,4 @@
-"""The Python driver of the model instrument, for all three kinds of link."""
+"""The Python driver of the model instrument, for all kinds of link."""
 
 import contextlib
 import os
@@ -82,6 +82,17 @@ class Model(Driver):
     @target.write
     def write_target(self, value: float) -> None:
         self._write("target", value)
+
+    @tag(stop="halt", poll="1min")
+    def creep(self) -> float:
+        return 0
+
+    @creep.write(timeout="10min")
+    def write_creep(self, value: float) -> None:
+        """Waits like a library's setter, and never arrives."""
+        while True:
+            self._write("creep", value)
+            time.sleep(0.2)
 
     @action
     def halt(self) -> None:
