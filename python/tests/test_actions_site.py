@@ -139,6 +139,7 @@ def test_drivers_from_the_docs_have_their_actions():
     exec("\n".join(page_blocks()), names)
     assert tags(names["Spectrometer"])["acquire"]["action"] == {"timeout": "30s", "parameters": ["exposure", "averages"]}
     assert "home" in tags(names["Stage"]) and "subscription_failed" in tags(names["Shutter"])
+    assert tags(names["Magnet"])["field"]["done"] == "field_done"
 
 
 def test_failover_keeps_a_result_and_never_resumes_a_long_action(tmp_path, env):

@@ -334,6 +334,18 @@ class Slow(Driver):
     assert line.writes == ["COPY 12"]
 
 
+def test_long_setter_cleans_up_once_a_broken_link_works_again(stack):
+    bench = stack.enter_context(Bench(CODE.folder, "Magnet", link=link_to(stack, line := Line(), "tcp"), timeout=20))
+    bench.open()
+    bench._call(20, write={"tag": "field", "value": {"number": 1}})
+    bench.cut()
+    with pytest.raises(OSError, match="closed|Broken pipe"):
+        bench.read("volts")
+    assert "opened again" in bench.read("field_progress")
+    bench.read("volts")
+    assert line.writes == ["TARGET 1", "CLEANUP 1"]
+
+
 def test_bench_names_open_timeout_when_open_hangs(tmp_path):
     source = "import time\nfrom labkeeper.driver import *\nclass A(Driver):\n    open_timeout = '1ms'\n    x = Pushed(int)\n"
     write_project(tmp_path / "hanging", [], {"hanging.py": source + "    def open(self): time.sleep(3000)\n"})

@@ -399,7 +399,7 @@ impl Driver for PythonDriver {
         let timeout = OPEN_MAX + self.device.timeout;
         // A program that failed to open may need a new token, which only a new process receives.
         if self.port.is_some() && self.python.link != PythonLink::None {
-            self.request("close()", ToDriverKind::Close(true), timeout).await?;
+            self.request("close()", ToDriverKind::Close(false), timeout).await?;
         } else {
             self.start().await.inspect_err(|_| self.port = None)?;
         }

@@ -288,9 +288,11 @@ class Runtime:
                             self._driver.open()
                         self._is_open = True
                         self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
+                        self._long_setters.end_all("the connection to the instrument was opened again after an error")
                 case "close":
                     was_open, self._is_open = self._is_open, False
-                    self._long_setters.end_all("the driver was closed after an error, or for a change of its device")
+                    if request.close:
+                        self._long_setters.end_all("its device was reconfigured or handed over")
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
                     if isinstance(self._driver.link, NodeLink | Transport):

@@ -290,7 +290,7 @@ class Bench:
         if is_program(self.cls):
             raise ConfigError(f"{self.cls.__name__} is a program; test it with run_program, or in `labkeeper demo`")
         if self._process:
-            self._call(OPEN_S, close=True)
+            self._call(OPEN_S, close=False)
         else:
             self._start()
         if self._link.kind == "tcp":
