@@ -1,5 +1,6 @@
 """Array tags without a node: annotations, the bench, binary blocks and the Parquet recorder."""
 
+import dataclasses
 import random
 import subprocess
 import sys
@@ -145,6 +146,17 @@ def test_reading_with_an_array_can_be_printed_and_compared():
     assert reading(np.arange(3)) == reading(np.arange(3)) != reading(np.arange(1, 4)) != reading("i64[3] crc 0")
     with pytest.raises(TypeError, match="only a summary"):
         reading("i64[3] crc 0").to_numpy()
+
+
+def test_recorder_accepts_scalar_readings(tmp_path):
+    kelvin = dataclasses.replace(reading(4), is_array=False, tag="a/b/kelvin")
+    with ArrayRecorder(tmp_path) as recorder:
+        recorder.add(kelvin)
+        recorder.add(dataclasses.replace(kelvin, tag="a/b/mode", value="cold"))
+        recorder.add(reading(np.zeros(2)), kelvin=kelvin)
+    assert pq.read_table(tmp_path / "a/b/kelvin", columns=["shape", "values"]).to_pylist() == [{"shape": [], "values": [4.0]}]
+    assert pq.read_table(tmp_path / "a/b/mode")["values"].to_pylist() == [["cold"]]
+    assert pq.read_table(tmp_path / "a/b/c")["kelvin"].to_pylist() == [4.0]
 
 
 def test_recorder_writes_list_columns_and_refuses_bad_rows_at_once(tmp_path):

@@ -39,6 +39,7 @@ OVEN = ROOT / "python/examples/oven"
 MAGNET = "cryo/magnet-1/current_setpoint"
 # Users get the objects of these classes from calls, and do not construct them. The same holds for exceptions and dataclasses.
 RETURNED = {"Action", "Batch", "Control", "Device", "History", "Link", "Node", "Readings", "Simulation", "Subscription", "Tag", "Update"}
+RETURNED |= {"Recording", "RunData"}
 # One latching alarm for each method of `Alarm`, because each example changes the state of its alarm.
 ALARMS = ["acknowledge", "comment", "reset", "shelve", "unshelve"]
 DRIPS = "[classes.latching]\nlatching = true\n" + "".join(

@@ -13,6 +13,8 @@ from ._logbook import Note, NoteVersion
 from ._presets import ComparedRow, Preset, PresetRow, PresetSummary, Restore, RestoredRow, RestoreStopped
 from ._program_runs import ProgramRun, ProgramStep
 from ._run_documents import RunSetting
+from ._run_recording import Recording
+from ._run_table import RunData
 from ._runs import QueuePausedWarning, RunNotDone, RunQueue, RunRecord
 from ._screens import SavedScreen, Screen, ScreenRevision
 from ._sync import Control, Lab, Subscription, connect
@@ -79,10 +81,12 @@ __all__ = [
     "RampStatus",
     "Reading",
     "Readings",
+    "Recording",
     "Rejected",
     "Restore",
     "RestoreStopped",
     "RestoredRow",
+    "RunData",
     "RunNotDone",
     "RunQueue",
     "RunRecord",

@@ -43,6 +43,8 @@ _TIME_STEP_MIN_S = 2.0
 class ProgramLab(Lab):
     """A program's client. It also provides the program's clock, so that the bench can replace both."""
 
+    has_rows_without_record = False
+    """Whether rows can be stored although the run has no record, as on the bench."""
     on_request: Callable[[Call], Call | bytes | None] | None = None
     """Called before each request. Except for a stream, it may return another request to send, or the response."""
     on_outcome: Callable[[Outcome], None] | None = None
@@ -180,6 +182,8 @@ class Journal:
         """Makes this process the journal's only writer, and reads the steps of earlier processes."""
         self._lab, self._lock = lab, threading.RLock()
         self._deferred: dict[int, Step] = {}
+        self.before_write: Callable[[Step], None] = lambda _: None
+        """Called before a step is stored, even if the journal is full."""
         self.steps: list[Step] = []
         """The steps of earlier processes."""
         self.code = code
@@ -215,12 +219,19 @@ class Journal:
         self.holds = next((step for step in self.steps if step.kind == "hold"), self.holds)
 
     @property
+    def attempt(self) -> int:
+        """The number of this process among those of the run."""
+        return int(self._identity["attempt"]) if self.is_stored else 1
+
+    @property
     def is_complete(self) -> bool:
         """Whether the journal has every step of the run."""
         return self.is_stored and not self.is_full
 
     def write(self, step: Step, *, defer: bool = False) -> None:
         """Stores a new or changed step. With `defer`, it is stored only with the next write without it, so a crash may lose it."""
+        if not defer:
+            self.before_write(step)
         with self._lock:
             if not self.is_complete:
                 return

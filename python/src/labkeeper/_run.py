@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from ._journal import POLL_EVERY_S, RESULT_BYTES_MAX, ProgramLab, Step, tail
 from ._run_commands import RunCommands
 from ._run_journaling import _STEP_ATTRIBUTE
+from ._run_rows import RunRows
 from ._run_state import _CleanupTimeout, _describe, _Stopped
 from ._run_steps import RunSteps
 from ._time import seconds
@@ -34,9 +35,10 @@ _RESUMED, _RESUMED_TO_STOP = "resumed", "resumed to stop"
 _CLEANUP_IN_DOUBT = "it was stopped during a restart or takeover, so its cleanup may be incomplete; check its devices"
 
 
-class Run(RunCommands, RunSteps):
+class Run(RunRows, RunCommands, RunSteps):
     def __init__(self, program: Program, lab: ProgramLab, id: str, *, is_resumed: bool) -> None:
         super().__init__(program, lab, id, is_resumed=is_resumed, outermost=Run.execute.__code__)
+        self._init_rows()
         self.last_start = id
         """The id of the latest `running = true` command that this run fulfils."""
 
@@ -54,6 +56,7 @@ class Run(RunCommands, RunSteps):
             self._end_threads(is_expected=is_stopped or bool(cause))
         finally:
             threading.excepthook = hook
+        self.flush_rows()
         is_stopped = self._await_commands(is_stopped=is_stopped, has_failed=bool(cause))
         causes = ["" if cause and self._failure == _CLEANUP_IN_DOUBT else self._failure, cause or self._tasks.unhandled_error]
         failure, main = "; ".join(filter(None, causes)), self._tasks.main
@@ -83,7 +86,7 @@ class Run(RunCommands, RunSteps):
         # The end of a traceback has the innermost frames and the error.
         report = tail(report, RESULT_BYTES_MAX)
         self.journal.flush()
-        self.record.store_end(self._program._hello.device, report, rows=0)
+        self.record.store_end(self._program._hello.device, report, rows=self._row_count())
         self.journal.end(state, failure, report)
 
     def _call_run(self) -> tuple[str, str]:

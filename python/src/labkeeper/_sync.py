@@ -6,7 +6,7 @@ import inspect
 import socket
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
@@ -22,6 +22,7 @@ from . import (
     _measure,
     _presets,
     _program_runs,
+    _run_data,
     _run_documents,
     _runs,
     _screens,
@@ -31,6 +32,8 @@ from . import (
 )
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._hints import with_suggestion
+from ._run_recording import Recording
+from ._run_table import RunData
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, Endpoints, File, Settings, address
 from ._shell import TIMEOUT_DEFAULT_S, Shell, with_signature_of
@@ -39,7 +42,7 @@ from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
 from .errors import LabError
 from .tables import Update
-from .types import Reading
+from .types import Reading, Value
 
 if TYPE_CHECKING:
     from . import _typing
@@ -126,6 +129,10 @@ def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Co
     return cast("Callable[Concatenate[Lab, P], Generator[_follow.Batch, None, None]]", _loop(plan))
 
 
+def _rows(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], Generator[RunData, None, None]]:
+    return cast("Callable[Concatenate[Lab, P], Generator[RunData, None, None]]", _loop(plan))
+
+
 class Lab(Shell[_Connection]):
     """A client for a site. It is thread-safe.
 
@@ -179,6 +186,9 @@ class Lab(Shell[_Connection]):
     delete_runs = _call(_runs.delete_runs)
     run_settings = _call(_run_documents.run_settings)
     run_journal = _call(_run_documents.run_journal)
+    load_run = _call(_run_data.load_run)
+    follow_run = _rows(_run_data.follow_run)
+    download_run = _call(_run_data.download_run)
     program_run = _call(_program_runs.program_run)
     screens = _call(_screens.screens)
     screen = _call(_screens.screen)
@@ -205,6 +215,24 @@ class Lab(Shell[_Connection]):
             ...     outcome = lab.set("furnace/psu-1/voltage_setpoint", 2, wait="verified")
         """
         return Control(self._session, scope, reason, hold)
+
+    def record_run(self, label: str = "", parameters: Mapping[str, Value] | None = None, *, segment: str = "", code: str = "") -> Recording:
+        """Starts a run that this client executes, such as a sweep, and stores the site's settings with it.
+
+        Args:
+            label: A name for the run, such as that of the sample.
+            parameters: Values that describe the run, and by which it can be found.
+            segment: The segment whose operators may stop the run, and whose nodes keep its rows.
+            code: The version of the script.
+
+        Examples:
+            >>> with lab.record_run("sample A7", {"points": 3}) as run:
+            ...     for volts in range(3):
+            ...         run.record(bias=(volts, "V"), current=lab.measure("furnace/psu-1/current"))
+            >>> run.acknowledged
+            3
+        """
+        return Recording(self._session, label, parameters, segment, code)._begin()
 
     def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
         """Calls a function in a background thread: once for each tag, and then whenever a value or a quality changes.

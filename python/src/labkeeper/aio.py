@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Mapping
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
@@ -20,6 +20,7 @@ from . import (
     _measure,
     _presets,
     _program_runs,
+    _run_data,
     _run_documents,
     _runs,
     _screens,
@@ -31,6 +32,8 @@ from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._devices import AsyncDevice as Device
 from ._devices import AsyncTag as Tag
 from ._hints import with_suggestion
+from ._run_recording import AsyncRecording as Recording
+from ._run_table import RunData
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, address
 from ._shell import Shell, with_signature_of
@@ -39,12 +42,12 @@ from ._sync import names_for_completion
 from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
 from .tables import Update
-from .types import Reading
+from .types import Reading, Value
 
 if TYPE_CHECKING:
     from . import _typing
 
-__all__ = ["Control", "Device", "Lab", "Subscription", "Tag", "connect"]
+__all__ = ["Control", "Device", "Lab", "Recording", "Subscription", "Tag", "connect"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -132,6 +135,17 @@ def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Co
     return cast("Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]", _loop(plan))
 
 
+def _rows(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[RunData, None]]:
+    async def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[RunData, None]:
+        async with aclosing(lab._run_plan(plan(lab._session, *args, **kwargs))) as items:
+            async for rows in items:
+                # The last item is the plan's result.
+                if rows is not None:
+                    yield rows
+
+    return with_signature_of(plan, method)
+
+
 class Lab(Shell[_Connection]):
     """An asyncio client. It contacts a node at `async with`, `await` or the first call.
 
@@ -186,6 +200,9 @@ class Lab(Shell[_Connection]):
     delete_runs = _call(_runs.delete_runs)
     run_settings = _call(_run_documents.run_settings)
     run_journal = _call(_run_documents.run_journal)
+    load_run = _call(_run_data.load_run)
+    follow_run = _rows(_run_data.follow_run)
+    download_run = _call(_run_data.download_run)
     program_run = _call(_program_runs.program_run)
     screens = _call(_screens.screens)
     screen = _call(_screens.screen)
@@ -207,6 +224,18 @@ class Lab(Shell[_Connection]):
             ...     outcome = await lab.set("furnace/psu-1/voltage_setpoint", 2, wait="verified")
         """
         return Control(self._session, scope, reason, hold)
+
+    def record_run(self, label: str = "", parameters: Mapping[str, Value] | None = None, *, segment: str = "", code: str = "") -> Recording:
+        """Returns a context manager for `async with` that records a run. It has the parameters of `labkeeper.Lab.record_run`.
+
+        Examples:
+            >>> async with lab.record_run("sample A7", {"points": 3}) as run:
+            ...     for volts in range(3):
+            ...         await run.record(bias=(volts, "V"), current=await lab.measure("furnace/psu-1/current"))
+            >>> run.acknowledged
+            3
+        """
+        return Recording(self._session, label, parameters, segment, code)
 
     async def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
         """Calls a function in a task: once for each tag, and then whenever a value or a quality changes.

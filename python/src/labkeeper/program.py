@@ -292,6 +292,22 @@ class Program(Computed):
         """
         return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
 
+    def record(self, row: Mapping[str, Any] | None = None, /, **values: Any) -> None:
+        """Adds a row to the run's data. It is acknowledged before the next step begins, and a replay does not add it again.
+
+        It has the parameters of `labkeeper.Recording.record`.
+
+        Examples:
+            >>> class Curve(Program):
+            ...     def run(self, lab):
+            ...         for volts in (1, 2):
+            ...             self.once(f"set {volts}", lab.set, "furnace/psu-1/voltage_setpoint", volts, wait="verified")
+            ...             self.record(bias=(volts, "V"), voltage=lab.measure("furnace/psu-1/voltage"))
+            >>> run_program(Curve, kill_at="each step").rows
+            [{'bias': 1, 'voltage': 1}, {'bias': 2, 'voltage': 2}]
+        """
+        self._current_run().record_row({**(row or {}), **values})
+
     def sleep(self, duration: Duration) -> None:
         """Waits, unless the run is stopped. After a restart, the wait ends at its original time.
 
@@ -324,7 +340,7 @@ class Program(Computed):
 
     def _current_run(self) -> Run:
         if self._active_run is None:
-            raise RuntimeError("once, step, until and sleep can be called only during a run")
+            raise RuntimeError("record, once, step, until and sleep can be called only during a run")
         return self._active_run
 
     def _on_request(self, request: Call) -> Call | bytes:

@@ -9,9 +9,11 @@ import warnings
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
+from ._run_rows import recording_run
 from .types import Reading, Value
 
 try:
+    import numpy
     import pyarrow
     import pyarrow.parquet
 except ModuleNotFoundError as error:
@@ -36,6 +38,9 @@ class ArrayRecorder:
     A file gets its name only when it is complete and on disk, and it is never changed. A crash therefore loses only the rows that wait for
     their file. With the default of one row per file, no row waits after `add` has returned. Use it from one thread.
 
+    A program has no working directory of its own. With a relative directory, its rows are therefore recorded in its run, as by
+    `Program.record`, with one column for each tag.
+
     Args:
         directory: The top folder. It is created if it is missing.
         rows_per_file: A tag's file is written when it has this many rows, or 64 MiB of arrays.
@@ -49,7 +54,8 @@ class ArrayRecorder:
         if rows_per_file < 1:
             raise ValueError(f"rows_per_file={rows_per_file!r}: expected at least 1")
         self.directory, self._rows_per_file = Path(directory), rows_per_file
-        self.directory.mkdir(parents=True, exist_ok=True)
+        if self.directory.is_absolute() or not recording_run():
+            self.directory.mkdir(parents=True, exist_ok=True)
         self._waiting: dict[str, list[_Row]] = {}
         self._last_added: dict[str, object] = {}
         self._first_types: dict[Path, dict[str, Any]] = {}
@@ -60,25 +66,33 @@ class ArrayRecorder:
     def __exit__(self, *_: object) -> None:
         self.flush()
 
-    def add(self, reading: Reading, /, **columns: Value) -> None:
+    def add(self, reading: Reading, /, **columns: Value | Reading) -> None:
         """Adds an array. An exact repetition of the tag's previous row is skipped. Raises `BadQuality` if the reading is bad.
 
         Args:
-            reading: A reading from `lab.measure` or `lab.array`.
-            **columns: Further values of its row, such as a temperature.
+            reading: A reading from `lab.measure` or `lab.array`. A scalar one is stored as one element with an empty shape.
+            **columns: Further values of its row, such as a temperature or its reading.
 
         Examples:
             >>> ArrayRecorder("spectra").add(lab.measure("hall/spec/spectrum"), temperature=4.2, sample="A7")
         """
         if reserved := sorted(columns.keys() & _COLUMNS):
             raise ValueError(f"the recorder writes the column {reserved[0]} itself; choose another name")
-        columns = {name: _column_value(name, value) for name, value in columns.items()}
-        row, tag = _Row(reading, reading.to_numpy().copy(), columns), reading.tag
-        if self._last_added.get(tag) != (reading.time, columns):
+        values, tag = {name: _column_value(name, value) for name, value in columns.items()}, reading.tag
+        if not self.directory.is_absolute() and (run := recording_run()):
+            if self._last_added.get(tag) != (reading.time, values):
+                run.record_row({tag: reading, **columns})
+                self._last_added[tag] = reading.time, values
+            return
+        array = (
+            reading.to_numpy().copy() if reading.is_array or hasattr(reading.value, "shape") else numpy.array(_column_value(tag, reading))
+        )
+        row = _Row(reading, array, values)
+        if self._last_added.get(tag) != (reading.time, values):
             if self._waiting.get(tag) and _schema_key(self._waiting[tag][0]) != _schema_key(row):
                 self._write(tag)
             self._waiting.setdefault(tag, []).append(row)
-            self._last_added[tag] = reading.time, columns
+            self._last_added[tag] = reading.time, values
         rows = self._waiting.get(tag, [])
         if len(rows) >= self._rows_per_file or sum(row.array.nbytes for row in rows) >= FILE_BYTES_MAX:
             self._write(tag)
@@ -132,9 +146,11 @@ class ArrayRecorder:
 
 def _column_value(name: str, value: Any) -> Value:
     """Converts an integer to a float if that is exact, so that a scan over 0, 0.5 and 1 has one column type in all its files."""
+    if isinstance(value, Reading) and not value.is_array:
+        value = value.checked()
     plain = value.item() if hasattr(value, "item") else value
     if not isinstance(plain, Value):
-        raise TypeError(f"the column {name} must be a bool, a number or a str, not {type(value).__name__}; use float(reading)")
+        raise TypeError(f"the column {name} must be a bool, a number, a str or a scalar reading, not {type(value).__name__}")
     return float(plain) if isinstance(plain, int) and not isinstance(plain, bool) and abs(plain) <= 2**53 else plain
 
 
@@ -143,7 +159,7 @@ def _column_types(schema: Any) -> dict[str, Any]:
 
 
 def _schema_key(row: _Row) -> object:
-    return row.array.dtype, {name: type(value) for name, value in row.columns.items()}
+    return row.array.dtype.kind == "U" or row.array.dtype, {name: type(value) for name, value in row.columns.items()}
 
 
 def _to_table(rows: list[_Row]) -> Any:

@@ -57,6 +57,8 @@ class ProgramReport:
     duration: float
     kept: dict[str, Value]
     kills: list[str] = field(default_factory=list, repr=False)
+    rows: list[dict[str, Any]] = field(default_factory=list, repr=False)
+    """The recorded rows, without their times. An array is a flat list."""
 
 
 @dataclass(frozen=True)
@@ -99,7 +101,7 @@ class _Trial:
             raise TimeoutError(f"the run is still at {self._step_at_limit!r} at its time_limit; {remedy}") from limit
         kept = {name: getattr(self._program, name) for name in _kept_names(self.scenario.cls) if name not in ("running", "progress")}
         traceback = self.site.run.end.traceback if self.site.run else ""
-        return ProgramReport(*ending, traceback, self.site.simulation.writes, self.site.simulation.time, kept)
+        return ProgramReport(*ending, traceback, self.site.simulation.writes, self.site.simulation.time, kept, rows=self.site.rows())
 
     def _run_process(self) -> tuple[str, str] | None:
         program = self._program = self.scenario.cls(**self.scenario.settings)
@@ -150,6 +152,10 @@ class _Trial:
         delay = max(self.poll_intervals.get(number, 0) + self.holds.get(number, 0) * _POLL_GROWTH**2 for number in numbers)
         return self.scenario.downtime + delay + _SLACK_S
 
+    def has_polled(self) -> bool:
+        """Whether the run has had a polling loop, whose number of rows depends on the downtime."""
+        return bool(self.site.run) and any("optional" in json.loads(step.replay or "{}") for step in self.site.run.steps)
+
     def passes(self, kill_point: str) -> bool:
         self.kill_points.append(kill_point)
         return not self._is_killed(self.kill_points)
@@ -161,6 +167,8 @@ def _kept_names(cls: type[Program]) -> list[str]:
 
 class _SimulatedLab(ProgramLab):
     """The client of one simulated process."""
+
+    has_rows_without_record = True
 
     def __init__(self, trial: _Trial) -> None:
         super().__init__("bench:1", actor="bench", token="")
@@ -234,6 +242,8 @@ class _SimulatedLab(ProgramLab):
             is_start = request.step.state == "running"
             before, after = (f"before {name}", f"at the start of {name}") if is_start else (f"at the end of {name}", f"after {name}")
             self._sleep = name if is_start and request.step.kind == "sleep" else ""
+        if method == "AppendRunRows" and request.columns and len(self._trial.site.appends) < _KILLED_COMMANDS_MAX:
+            before, after = (f"{when} storing the rows from {request.first_row}" for when in ("before", "after"))
         if method == "AppendRun":
             is_command = request.step.kind == "command" and request.step.repeats < _KILLED_COMMANDS_MAX
             self._command = f"{json.loads(request.step.result)} outside once()" if is_command else ""
@@ -281,8 +291,8 @@ def run_program(
     Args:
         cls: The program's class.
         kill_at: With "each step", the run is repeated with one kill before, during and after each step. `ReplayMismatch` is raised if the
-            replay differs from the journal, if its writes, its kept tags or its final state differ, or if the time between two writes
-            differs by more than the downtime.
+            replay differs from the journal, if its writes, its kept tags, its number of rows or its final state differ, or if the time
+            between two writes differs by more than the downtime.
         tags: The values of device tags, as constants or as functions of the `Simulation`.
         kept: The values of the program's kept tags.
         settings: The arguments of the program's `__init__`.
@@ -315,6 +325,8 @@ def run_program(
         try:
             resumed = _Trial(scenario, partial(_has_length, number)).run()
             difference = _difference(report, resumed, undisturbed.tolerance)
+            if not difference and len(resumed.rows) != len(report.rows) and not undisturbed.has_polled():
+                difference = f"it records {len(resumed.rows)} rows instead of {len(report.rows)}"
         except TimeoutError as error:
             difference = str(error)
         if difference:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from .._run_table import to_plain_values
 from .._tags import is_glob
 from .._wire import Message, from_value, pb, to_value
 from ..errors import Rejected
@@ -91,6 +92,8 @@ class SimulatedSite:
         """The getters of the program's tags, by path."""
         self.setpoints: dict[str, Message] = {}
         self.run: Message = None
+        self.appends: list[Message] = []
+        """The requests that have stored rows."""
         self._commands: dict[str, tuple[float, Message]] = {}
 
     def now_ns(self) -> int:
@@ -153,6 +156,29 @@ class SimulatedSite:
         fields = {field.name: value for field, value in self.run.ListFields()}
         fields["steps"] = self.run.steps[first : first + (request.limit or count)]
         return pb.GetRunResponse(run=fields, step_count=count)
+
+    def AppendRunRows(self, request: Message) -> Message:
+        """The client's requests have all columns so far, and are not repeated."""
+        if request.columns:
+            self.appends.append(request)
+        return pb.AppendRunRowsResponse(copies=1)
+
+    def ReadRunRows(self, _: Message) -> Message:
+        """Describes the end of the rows, which is all that a resumed run asks for."""
+        if not self.appends:
+            return pb.ReadRunRowsResponse()
+        last = self.appends[-1]
+        row_count = last.first_row + len(last.columns[0].lengths)
+        return pb.ReadRunRowsResponse(columns=last.columns, row_count=row_count, attempt=last.attempt, position=last.position)
+
+    def rows(self) -> list[dict[str, Any]]:
+        """Returns the rows as plain values, without their automatic times."""
+        rows: list[dict[str, Any]] = []
+        for request in self.appends:
+            columns = {each.name: to_plain_values(each) for each in request.columns if (each.name, each.element) != ("time", "time")}
+            count = len(request.columns[0].lengths)
+            rows += [{name: values[row] for name, values in columns.items() if values[row] is not None} for row in range(count)]
+        return rows
 
     def AppendRun(self, request: Message) -> Message:
         """Follows `raft/machine/src/runs.rs`, without its limits and its check of the writer."""

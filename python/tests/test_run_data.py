@@ -1,0 +1,167 @@
+"""The rows of runs without a site: their conversion, and their replay on the bench."""
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import numpy as np
+import pint
+import pytest
+from test_arrays_offline import reading
+from test_programs import RESISTANCE, TARGET, TEMPERATURE, program, resumed, trial
+
+import labkeeper
+from labkeeper._row_buffer import RowBuffer, to_cells
+from labkeeper._run_table import RunData
+from labkeeper.driver._simulation import SimulatedSite
+from labkeeper.driver.bench import run_program
+from labkeeper.recording import ArrayRecorder
+
+
+def scalar(value, quality="good"):
+    return replace(reading(value, 0, quality), is_array=False, unit="K")
+
+
+def stored(buffer):
+    buffer.close_batch()
+    return RunData([(batch.end_row - batch.first_row, batch.columns) for batch in buffer.batches])
+
+
+def column(report, name):
+    return [row[name] for row in report.rows if name in row]
+
+
+@pytest.mark.parametrize(
+    ("value", "error", "text"),
+    [
+        ((1.0, "mK"), ValueError, "holds f64 in 'K', not f64 in 'mK'"),
+        ("warm", ValueError, "not text"),
+        ([1.0], ValueError, "not arrays"),
+        (1j, TypeError, "imaginary"),
+        (np.zeros(2, complex), TypeError, "imaginary"),
+        ([[1], [1, 2]], TypeError, "not an array"),
+        ({}, TypeError, "a dict cannot"),
+        (2**64, ValueError, "64-bit"),
+        (np.zeros(5 << 20), ValueError, "36 MiB"),
+        (scalar(4.0, "bad:timeout"), labkeeper.BadQuality, "timeout"),
+    ],
+)
+def test_invalid_value_is_refused_at_once_and_leaves_no_part_of_its_row(value, error, text):
+    buffer = RowBuffer()
+    buffer.add(to_cells({"t": scalar(4.2)}, 0))
+    with pytest.raises(error, match=text):
+        buffer.add(to_cells({"other": 1, "t": value}, 0))
+    assert (stored(buffer).columns, stored(buffer)["t"].tolist()) == (["time", "t"], [4.2])
+
+
+def test_units_come_from_readings_pairs_and_quantities_and_an_uncertain_reading_is_marked():
+    buffer = RowBuffer()
+    for value in (scalar(1, "uncertain:stale"), (2.5, "K"), pint.Quantity(3, "K"), (pint.Quantity(4_000, "mK"), "K"), np.float32(5), None):
+        buffer.add(to_cells({"t": value}, 0))
+    data = stored(buffer)
+    assert np.array_equal(data["t"], [1, 2.5, 3, 4, 5, np.nan], equal_nan=True) and data.units == {"t": "K"}
+    assert data["t.quality"].tolist() == ["uncertain:stale", *[None] * 5]
+
+
+def test_each_row_is_recorded_once_and_at_its_setpoint_wherever_the_run_is_killed():
+    def run(self, lab):
+        def point(target):
+            self.record(inner=target)
+            self.sleep(5)
+            self.record(inner=-target)
+
+        for target in (1, 2):
+            self.once(f"set {target}", lab.set, TARGET, target)
+            for _ in range(3):
+                self.record(resistance=lab.measure(RESISTANCE), trace=[target, 0])
+            self.step(f"point {target}", point, target)
+            for index in range(4):
+                self.record(fast=index)
+                self.sleep(0.3)
+        self.record(last=True)
+
+    cls, tags = program(run), {RESISTANCE: lambda simulation: simulation.value(TARGET) * 10}
+    report = run_program(cls, kill_at="each step", tags=tags)
+    assert (column(report, "resistance"), column(report, "inner")) == ([10] * 3 + [20] * 3, [1, -1, 2, -2])
+    assert any("rows" in kill for kill in report.kills)
+    for first in range(1, len(report.kills) + 1):
+        for second in (first, first + 2):
+            killed = trial(cls, tags=tags)
+            killed._is_killed = lambda points, kills=(first, second): len(points) in kills
+            assert killed.run().rows == report.rows, report.kills[first - 1]
+
+
+def test_rows_after_a_polling_loop_are_kept_when_the_replay_leaves_it_at_once():
+    def run(self, lab):
+        for limit in (20, 200):
+            while lab.read(TEMPERATURE).checked() < limit:
+                self.record(t=lab.read(TEMPERATURE))
+                self.sleep(2)
+            self.record(reached=limit)
+            self.sleep(10)
+
+    report = resumed(program(run), "after storing the rows from 5", tags={TEMPERATURE: lambda simulation: simulation.time}, downtime=100)
+    assert column(report, "reached") == [20, 200]
+    assert column(report, "t") == pytest.approx([*range(0, 12, 2), *range(120, 200, 2)], abs=0.1)
+
+
+def test_changed_code_continues_after_the_stored_rows():
+    def run(self, lab):
+        for target in (1, 2):
+            self.once(f"set {target}", lab.set, TARGET, target)
+            self.record(x=target)
+            self.record(x=-target)
+
+    def change_code(killed):
+        killed.site.run.code = "older"
+
+    cls = program(run, resume_after_code_change=True)
+    for kill in ("after storing the rows from 0", "at the start of*set 2"):
+        assert column(resumed(cls, kill, during_downtime=change_code), "x") == [1, -1, 2, -2]
+
+
+class Guarded(labkeeper.program.Program):
+    def run(self, lab):
+        try:
+            for target in (100, 200):
+                self.once(f"heat {target}", lab.set, TARGET, target)
+                self.record(target=target)
+        finally:
+            self.record(target=0)
+            self.once("off", lab.set, TARGET, 0)
+
+
+def test_run_whose_rows_cannot_be_stored_switches_off_and_fails(monkeypatch):
+    def full_disk(*_):
+        raise labkeeper.InDoubt("less than 2 GiB are free")
+
+    monkeypatch.setattr(SimulatedSite, "AppendRunRows", full_disk)
+    report = run_program(Guarded)
+    assert (report.state, [write.value for write in report.writes]) == ("failed", [100, 0])
+    assert "the rows from 0 on cannot be stored: less than 2 GiB" in report.message
+
+
+def test_resumed_run_whose_rows_are_missing_switches_off_and_fails():
+    report = resumed(Guarded, "at the start of*heat 200", during_downtime=lambda killed: killed.site.appends.clear())
+    assert (report.state, report.writes[-1].value, report.rows) == ("failed", 0, [])
+    assert "have 0 of 1 rows" in report.message
+
+
+def test_other_thread_cannot_record():
+    def run(self, lab):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(self.record, x=1).result()
+
+    report = run_program(program(run))
+    assert (report.state, report.rows) == ("failed", []) and "thread of run()" in report.message
+
+
+def test_array_recorder_with_a_relative_folder_records_into_the_programs_run(tmp_path, monkeypatch):
+    def run(self, lab):
+        with ArrayRecorder("run-42") as recorder:
+            recorder.add(reading(np.arange(3.0), 0), temperature=lab.measure(TEMPERATURE))
+            recorder.add(lab.measure(RESISTANCE))
+
+    monkeypatch.chdir(tmp_path)
+    report = run_program(program(run), kill_at="each step", tags={TEMPERATURE: 4.2, RESISTANCE: 50.0})
+    assert report.rows == [{"a/b/c": [0, 1, 2], "temperature": 4.2}, {RESISTANCE: 50}]
+    assert not list(tmp_path.iterdir())
