@@ -288,6 +288,7 @@ def _metadata(reading: Message) -> dict[str, Any]:
         "ramp": ramp_of(reading),
         "is_array": reading.is_array,
         "x": reading.x,
+        "is_on_request": reading.on_request,
         "parameters": tuple(reading.parameters),
         "title": reading.display.title,
         "number_format": _number_format(reading.display),

@@ -130,6 +130,8 @@ class Reading(Arithmetic):
     """The tag's `title` in the site file; empty if it has none."""
     number_format: str = field(default="", repr=False, kw_only=True)
     """The format for the tag's `digits` or `decimals`, such as ".2f"; empty if it has neither."""
+    is_on_request: bool = field(default=False, repr=False, kw_only=True)
+    """Whether the tag is never polled, and is read only by `measure`."""
 
     @property
     def is_good(self) -> bool:

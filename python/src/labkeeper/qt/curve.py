@@ -64,8 +64,6 @@ class Curve(Plot):
         self._data: _Data | None = None
         # The summary of the array that was last requested.
         self._summary: object = None
-        # Whether the tag is read only on request. None until the site has been asked.
-        self._is_on_request: bool | None = None
         self._is_busy = self._wants_array = self._wants_measure = self._wants_redraw = False
         self._retry = QTimer(self)
         self._retry.setSingleShot(True)
@@ -95,7 +93,7 @@ class Curve(Plot):
     def _set_tag(self, tag: str) -> None:
         tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
-        self._tag, self._data, self._summary, self._is_on_request = tag, None, None, None
+        self._tag, self._data, self._summary = tag, None, None
         self._replace_curves([tag] if tag else [])
         self._show(tag)
 
@@ -107,11 +105,6 @@ class Curve(Plot):
 
     def _show(self, tag: str) -> None:
         reading = self._feed.reading(tag)
-        if reading is None or reading.is_bad:
-            self._is_on_request = None  # An edit of the tag restarts its device.
-        elif self._is_on_request is None:
-            self._is_on_request, lab = False, self._feed.lab
-            self._feed.ask(self, lambda: _is_on_request(lab, tag), lambda result: self._learn_polling(tag, result))
         self._show_quality()
         self._show_legend(self._omitted)
         if reading is None or reading.is_bad:
@@ -120,23 +113,15 @@ class Curve(Plot):
             self._summary = reading.value
             self._fetch_again()
 
-    def _learn_polling(self, tag: str, is_on_request: bool | Exception) -> None:
-        if tag != self._tag:
-            return
-        self._is_on_request = None if isinstance(is_on_request, Exception) else is_on_request
-        if self._is_on_request:
-            self._summary = self._summary if self._data or self._is_busy else None
-            self._show(tag)
-
     def _problem(self) -> str:
         """Age alone is no problem of a requested measurement. Any other cause of staleness comes with an explanation."""
         reading = self._feed.reading(self._tag)
-        is_only_old = reading is not None and reading.quality == "uncertain:stale" and not reading.why
-        return "" if self._is_on_request and is_only_old else self._feed.problem(self._tag)
+        is_only_old = reading is not None and reading.is_on_request and reading.quality == "uncertain:stale" and not reading.why
+        return "" if is_only_old else self._feed.problem(self._tag)
 
     def _note(self, tag: str) -> str:
         reading = self._feed.reading(tag)
-        if reading is None or reading.time is None or not self._is_on_request or self._problem():
+        if reading is None or reading.time is None or not reading.is_on_request or self._problem():
             return super()._note(tag)
         return f"{reading.unit}, measured {reading.time.astimezone():%Y-%m-%d %H:%M:%S}".removeprefix(", ")
 
@@ -190,11 +175,6 @@ class Curve(Plot):
                 self._show_legend([tag] if has_omitted else [])
                 self.updated.emit()
         self._start_job()
-
-
-def _is_on_request(lab: Lab, tag: str) -> bool:
-    _, device, name = tag.split("/")
-    return bool(lab._execute(lab._session.call("SiteService/GetSite")).site.devices[device].tags[name].on_request)
 
 
 def _fetch(lab: Lab, tag: str, measure: bool) -> _Data:
