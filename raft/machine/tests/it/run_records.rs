@@ -312,7 +312,7 @@ fn start_through_the_tag_has_a_record_and_is_refused_during_a_run_with_other_par
     lab.set("top", Value::F64(70.0)).expect("a value for the next run");
     assert_eq!(lab.set("running", Value::Bool(true)), Err(ErrorCode::ProgramBusy));
     lab.end("done").expect("an end");
-    assert_eq!((lab.states(), lab.record(1).user.as_str(), lab.open()), (vec![Done], "ann", Err(ErrorCode::StaleRunWriter)));
+    assert_eq!((lab.open(), lab.states(), lab.record(1).user.as_str()), (Err(ErrorCode::StaleRunWriter), vec![Done], "ann"));
     lab.run(RunOp::Start(request(1, false))).expect("a start before the program has reset its tag");
     assert_eq!(lab.set("running", Value::Bool(true)), Err(ErrorCode::ProgramBusy));
 }
