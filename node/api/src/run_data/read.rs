@@ -10,6 +10,10 @@ use labkeeper_proto::v1;
 use labkeeper_recorder::RunReader;
 use std::io;
 use std::ops::Range;
+use tokio::sync::Semaphore;
+
+/// The reads in progress. They bound the memory of pages, and leave half of the store's threads to appends.
+static READS: Semaphore = Semaphore::const_new(4);
 
 /// The most files in one page. Another node supplies them within a few seconds.
 const PAGE_FILES_MAX: usize = 256;
@@ -46,6 +50,15 @@ pub(super) struct Overview {
 
 impl Run {
     pub(super) async fn overview(&self) -> io::Result<Overview> {
+        let _permit = READS.acquire().await.map_err(io::Error::other)?;
+        match self.try_overview().await {
+            Ok(overview) => Ok(overview),
+            // The files may have been merged.
+            Err(_) => self.try_overview().await,
+        }
+    }
+
+    async fn try_overview(&self) -> io::Result<Overview> {
         let view = self.files.view(self.key).await?;
         let Some(last) = last_rows(&view.files).cloned() else {
             return Ok(Overview { view, header: Table::default(), row_count: self.record.rows, attempt: 0, position: String::new() });
@@ -63,6 +76,7 @@ impl Run {
 
     /// Returns the first of `rows` with the columns of `header`, and their number. It is not 0 unless `rows` is empty.
     pub(super) async fn page(&self, overview: &mut Overview, header: &Table, rows: Range<u64>) -> io::Result<(Table, u32)> {
+        let _permit = READS.acquire().await.map_err(io::Error::other)?;
         if let Ok(page) = self.page_of(&overview.view, header, rows.clone()).await {
             return Ok(page);
         }

@@ -10,6 +10,7 @@
 
 use super::table::ROWS_MAX;
 use labkeeper_model::CommandId;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
@@ -150,7 +151,7 @@ impl Piece {
 /// Returns the file of the latest append. Its end is the number of the run's rows, and it has all of the run's columns.
 #[must_use]
 pub fn last_rows(files: &[RunFile]) -> Option<&RunFile> {
-    files.iter().filter(|file| file.attempt().is_some()).max_by_key(|file| (file.attempt(), file.rows().end, file.rows().start))
+    files.iter().filter(|file| file.attempt().is_some()).max_by_key(|file| (file.attempt(), reach(file)))
 }
 
 /// Returns the newest version of a document.
@@ -246,6 +247,11 @@ pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
     groups
 }
 
+/// Orders the files of an attempt by their end. Of two with the same end, the merged one is higher, because the other is about to be removed.
+fn reach(file: &RunFile) -> (u64, Reverse<u64>, u32) {
+    (file.rows().end, Reverse(file.rows().start), file.crc32)
+}
+
 fn attempts(files: &[RunFile]) -> BTreeSet<u32> {
     files.iter().filter_map(RunFile::attempt).collect()
 }
@@ -258,7 +264,7 @@ fn cover(files: &[RunFile], attempt: u32) -> Vec<Piece> {
     while let Some(first) = rest.first() {
         next = first.rows().start.max(next);
         let (begun, later) = rest.split_at(rest.partition_point(|file| file.rows().start <= next));
-        if let Some(longest) = begun.iter().max_by_key(|file| file.rows().end).filter(|file| file.rows().end > next) {
+        if let Some(longest) = begun.iter().max_by_key(|file| reach(file)).filter(|file| file.rows().end > next) {
             pieces.push(Piece { file: (*longest).clone(), rows: next..longest.rows().end });
             next = longest.rows().end;
         }

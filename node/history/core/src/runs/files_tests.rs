@@ -33,6 +33,11 @@ fn unacknowledged_rows_of_a_node_that_returns_are_replaced() {
 }
 
 #[test]
+fn reader_uses_no_file_that_a_merge_has_replaced() {
+    assert_eq!(last_rows(&[rows(1, 0, 1), rows(1, 0, 2), rows(1, 1, 2)]), Some(&rows(1, 0, 2)));
+}
+
+#[test]
 fn running_run_does_not_rewrite_a_large_file() {
     let files: Vec<RunFile> = [rows(1, 0, 1_000)].into_iter().chain((1_000..1_040).map(|row| rows(1, row, row + 1))).collect();
     let first_rows = |files: &[RunFile], has_ended| merges(files, has_ended).iter().map(|group| group[0].rows.start).collect::<Vec<_>>();
