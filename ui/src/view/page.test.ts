@@ -707,7 +707,7 @@ describe('the recent commands', () => {
     expect(recent()).toContain('The list of commands could not be loaded. Retrying.');
     browser.respond = (url) => (url.includes('/commands?') ? [200, { commands: [] }] : undefined);
     await browser.advance(2_000);
-    expect(recent()).toContain('None yet.');
+    expect(recent()).toContain('No commands yet');
   });
 });
 

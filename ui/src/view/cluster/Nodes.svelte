@@ -82,13 +82,24 @@
     grid-template-columns: repeat(auto-fit, minmax(min(230px, 100%), 1fr));
     gap: 10px;
   }
+  article {
+    display: flex;
+    flex-direction: column;
+    padding: 12px 14px;
+  }
+  p::first-letter {
+    text-transform: uppercase;
+  }
   h2 {
+    margin-bottom: 4px;
+    font-size: 15px;
     display: flex;
     flex-wrap: wrap;
     align-items: center;
     gap: 0 8px;
   }
   .role {
+    font-size: 1rem;
     font-weight: 400;
     color: var(--ink2);
   }
@@ -108,7 +119,8 @@
     display: flex;
     flex-wrap: wrap;
     gap: 6px;
-    margin-top: 6px;
+    margin-top: auto;
+    padding-top: 8px;
   }
   .actions :global(button) {
     min-height: 24px;

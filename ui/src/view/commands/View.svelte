@@ -59,7 +59,9 @@
   <Panel title="Recent commands">
     {#if page.commands.latest.length === 0}
       <QueryResult query={page.commands.query} subject="The list of commands"
-        >{#snippet children()}<Empty icon="command" title={page.replayMs === undefined ? 'None yet.' : 'No earlier commands are retained.'}
+        >{#snippet children()}<Empty
+            icon="command"
+            title={page.replayMs === undefined ? 'No commands yet' : 'No earlier commands are retained.'}
             >Every setpoint and action is listed here, with its outcome.</Empty
           >{/snippet}</QueryResult
       >

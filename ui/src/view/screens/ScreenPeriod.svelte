@@ -22,7 +22,7 @@
   span={zoom ?? { from: nowMs - lengthOf(route, windowNamed('').ms), to: nowMs }}
   {nowMs}
   windowName={zoom ? undefined : route.window && parseWindow(route.window).name}
-  defaultText="Saved ranges"
+  defaultText="Default range"
   onwindow={(window) => page.address.go({ window, ...zoomRoute(undefined) })}
   onzoom={(span) => page.address.go(zoomRoute(span))}
 />

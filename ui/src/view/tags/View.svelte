@@ -73,6 +73,19 @@
     flex: 1;
     min-height: 92px;
   }
+  /* In a low window, the two cards scroll together, so that neither is cut. */
+  @media (min-width: 1200px) {
+    aside {
+      overflow-y: auto;
+    }
+    aside > :global(:first-child) {
+      flex: none;
+      max-height: none;
+    }
+    aside > :global(:last-child) {
+      min-height: 200px;
+    }
+  }
   @media (max-width: 1199px) {
     .chosen {
       grid-template: minmax(200px, 1fr) minmax(0, 340px) / minmax(0, 1fr);

@@ -42,7 +42,7 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
     { name: 'unit', title: 'Unit', digits: widest('Unit'.length, ({ unit }) => formatUnit(unit).length) * LETTER_WIDTH },
     { name: 'quality', title: 'Quality', digits: QUALITY_DIGITS, hideOrder: 3 },
     { name: 'age', title: 'Age', digits: 5, hideOrder: 4, isNumeric: true },
-    { name: 'setpoint', title: 'Setpoint', digits: setpointDigits * REGULAR_DIGIT_WIDTH + STATE_DIGITS },
+    { name: 'setpoint', title: 'Setpoint', digits: setpointDigits * REGULAR_DIGIT_WIDTH + STATE_DIGITS, hideOrder: 5 },
     { name: 'owner', title: 'Owner', digits: widest('Owner'.length, ({ owner }) => owner.length) * LETTER_WIDTH, hideOrder: 2 },
     { name: 'fence', title: 'Fence', digits: 'Fence'.length, hideOrder: 1 },
   ];

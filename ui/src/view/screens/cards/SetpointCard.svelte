@@ -40,7 +40,7 @@
         <p>
           <Reading {live} isLarge />
           {#if readback !== tag}
-            <span class="quiet small">{titleOf(readback, page.config.site)}</span>
+            <span class="quiet small readback">{titleOf(readback, page.config.site)}</span>
             <AlarmMark {page} tag={readback} />
           {/if}
         </p>
@@ -84,6 +84,9 @@
     background: var(--panel);
     color: inherit;
     font-weight: inherit;
+  }
+  .readback {
+    display: inline-block;
   }
   b {
     color: var(--ink);

@@ -189,7 +189,7 @@
     .editor > :not(.top) {
       height: 100%;
       overflow-y: auto;
-      align-content: start;
+      grid-auto-rows: max-content;
     }
   }
 </style>
