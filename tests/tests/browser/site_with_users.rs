@@ -1,5 +1,5 @@
-//! Starts the default lab with authentication on, for a spec that has a file in `tests/browser/sites`. That file is appended to the lab's
-//! site file. `tests/browser/users.ts` adds the users and the Python devices.
+//! Starts a site with authentication, for a spec that has a file in `tests/browser/sites`. That file is appended to the default lab, unless
+//! it has its own `[site]` table. `tests/browser/users.ts` adds the users and the Python devices.
 
 use crate::{lab, run_spec};
 use labkeeper_tests::harness::process::program;
@@ -13,14 +13,16 @@ use tempfile::{NamedTempFile, TempDir};
 /// The lease outlasts the start of several Python processes on a busy host. A spec that kills a node still waits only seconds for it.
 const TIMING: &str = "\n[timing]\nlease = \"4s\"\nheartbeat = \"150ms\"\nelection_timeout = [\"600ms\", \"1200ms\"]\nrenew = \"400ms\"\n";
 
-/// Returns the path of the spec's addition to the site file.
+/// Returns the path of the spec's site file.
 pub(crate) fn file_of(spec: &str) -> PathBuf {
     root().join(format!("tests/browser/sites/{spec}.toml"))
 }
 
 pub(crate) async fn run(spec: &str) -> anyhow::Result<()> {
     let text = |path: &Path| path.display().to_string();
-    let site = lab::site_text()? + &std::fs::read_to_string(file_of(spec))?;
+    let own_text = std::fs::read_to_string(file_of(spec))?;
+    let has_default_lab = !own_text.lines().any(|line| line == "[site]");
+    let site = if has_default_lab { lab::site_text()? + &own_text } else { own_text };
     let drivers = TempDir::new()?;
     // Only its owner can read this file, as a node requires.
     let mut token_file = NamedTempFile::new()?;
@@ -33,7 +35,9 @@ pub(crate) async fn run(spec: &str) -> anyhow::Result<()> {
     let started_at = SystemTime::now();
     cluster.apply().await?;
     cluster.wait_settled().await?;
-    lab::import_history(&cluster, started_at).await?;
+    if has_default_lab {
+        lab::import_history(&cluster, started_at).await?;
+    }
     let (token, endpoints) = (cluster.admin_token()?, cluster.endpoints());
     let ca = text(&cluster.nodes[0].data_dir().join("keys/ca.crt"));
     let (binary, python, drivers_dir) = (text(&program()?), text(&root().join("python/.venv/bin/python")), text(drivers.path()));
