@@ -22,6 +22,7 @@ inputs:
       - ../proto/labkeeper/v1/site_edit.proto
       - ../proto/labkeeper/v1/preset.proto
       - ../proto/labkeeper/v1/run.proto
+      - ../proto/labkeeper/v1/run_data.proto
       - ../proto/labkeeper/v1/run_record.proto
       - ../proto/labkeeper/v1/screen.proto
       - ../proto/labkeeper/v1/site.proto

@@ -267,7 +267,7 @@ test.describe('on a phone', () => {
     await expect(card.getByRole('button')).toHaveCount(0);
   });
 
-  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held', async ({ lab }) => {
+  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held or stopped', async ({ lab }) => {
     test.skip(isMock, 'the mock has one site configuration');
     const card = lab.page.getByRole('region', { name: 'Temperature setpoint', exact: true }).last();
     await withSite(
@@ -284,9 +284,10 @@ test.describe('on a phone', () => {
         await expect(card.getByTestId('ramp')).toContainText('1.500 °C/min');
       },
     );
-    await expect(card.getByRole('button')).toHaveText(['Hold']);
-    await card.getByRole('button').click();
+    await expect(card.getByRole('button')).toHaveText(['Hold', 'Stop']);
+    await card.getByRole('button', { name: 'Hold' }).click();
     await expect(card.getByTestId('ramp')).toContainText('Held by operator');
-    await post('commands/steer', { tag: 'furnace/furnace-1/temperature_setpoint', how: 'RAMP_STEER_STOP' });
+    await card.getByRole('button', { name: 'Stop' }).click();
+    await expect(card.getByTestId('ramp')).toHaveCount(0);
   });
 });

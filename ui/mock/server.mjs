@@ -165,6 +165,8 @@ const QUERIES = {
   '/api/v1/access/me': (node) => ({ node: node.name }),
   '/api/v1/logbook': () => ({}),
   '/api/v1/presets': () => ({}),
+  '/api/v1/programs': () => ({}),
+  '/api/v1/runs/list': () => ({}),
   '/api/v1/alarms': (_, params) =>
     toJsonMessage(ListAlarmsResponseSchema, { alarms: alarms.list(params.get('all') === 'true'), logIndex: cluster.index }),
   '/api/v1/alarms/journal': (_, params) =>

@@ -257,6 +257,8 @@ export class Client {
     }
   }
 
+  getFile = (call: Call) => callAny(this.caller, { ...call, isFile: true }) as Promise<Blob>;
+
   get<Desc extends DescMessage>(schema: Desc, path: string): Promise<MessageShape<Desc>> {
     return this.call(schema, { method: 'GET', path });
   }

@@ -46,6 +46,8 @@ export interface Call {
   isText?: boolean;
   /** Return the body as an `ArrayBuffer`. */
   isBinary?: boolean;
+  /** Return the body as a `Blob`. */
+  isFile?: boolean;
 }
 
 /** A node counts as dead if its response is this late, in ms: five round trips of a slow network (200 ms). */
@@ -90,7 +92,7 @@ export async function callAny({ fetch, urls, access }: Caller, call: Call): Prom
 async function callOne(
   fetch: Caller['fetch'],
   url: string,
-  { method, path, body, token, isText, isBinary, waitMs = 0 }: Call,
+  { method, path, body, token, isText, isBinary, isFile, waitMs = 0 }: Call,
 ): Promise<unknown> {
   const abort = new AbortController();
   const abortAfter = (ms: number) => setTimeout(() => abort.abort(), ms);
@@ -103,7 +105,8 @@ async function callOne(
       signal: abort.signal,
     });
     clearTimeout(timer);
-    // A CSV export can have any length.
+    // An export can have any length.
+    if (isFile && response.ok) return await response.blob();
     if (!isText) timer = abortAfter(isBinary ? BINARY_MS_MAX : BODY_MS_MAX);
     if (isBinary && response.ok) return await response.arrayBuffer();
     const text = await response.text();

@@ -25,6 +25,7 @@ import {
 import { Access, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
+import { argumentsJson, type ArgumentTexts, namedParameters, parseArguments } from './arguments';
 import { formatSetpoint, type Labels, parseEntry, takesSetpoint } from './entry';
 import { isFinished, later } from './progress';
 import { isRampActive, RATE_UNITS, type RateUnit } from './ramp';
@@ -54,6 +55,8 @@ interface Draft {
   /** Undefined until the configuration is loaded. The site then rejects invalid commands. */
   config: TagConfig | undefined;
   text: string;
+  /** Empty unless the tag is an action with named arguments. */
+  argumentTexts: ArgumentTexts;
   reason: string;
   /** The typed ramp rate, or an empty string for the tag's own. */
   rate: string;
@@ -88,6 +91,8 @@ export type Flow =
       tag: string;
       kind: Kind;
       from: Value | undefined;
+      /** The next draft starts with them. */
+      argumentTexts: ArgumentTexts;
       request: SetSetpointRequest | RunActionRequest;
       /** Whether a readback follows the write. Otherwise the command ends when it is written. */
       isVerified: boolean;
@@ -115,12 +120,29 @@ export function canStart(reading: TagReading, flow: Flow | undefined): boolean {
 }
 
 /** Starts a draft from the current setpoint. Without a setpoint, the difference is computed from the readback. */
-export function begin({ tag, type, labels, setpoint }: TagReading, readback?: Value, config?: TagConfig): Flow {
-  const kind = kindOf(type, config);
+export function begin(reading: TagReading, readback?: Value, config?: TagConfig, previous?: Flow): Flow {
+  const { tag, type, labels, setpoint } = reading;
+  const argumentTexts = new Map(namedParameters(reading).map((name) => [name, previous?.argumentTexts.get(name) ?? '']));
+  const kind = reading.parameters.length > 0 ? 'action' : kindOf(type, config);
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
-  const actionText = config?.action?.needsValue ? '' : defaultActionValue(type);
+  const needsValue = argumentTexts.size === 0 && (config?.action?.needsValue || reading.parameters.length > 0);
+  const actionText = needsValue ? '' : defaultActionValue(type);
   const text = kind === 'action' ? actionText : setpoint?.value ? editable(setpoint.value, labels) : '';
-  return { stage: 'editing', tag, type, labels, kind, config, text, reason: '', rate: '', rateUnit: 'min', seen, problem: '' };
+  return {
+    stage: 'editing',
+    tag,
+    type,
+    labels,
+    kind,
+    config,
+    text,
+    argumentTexts,
+    reason: '',
+    rate: '',
+    rateUnit: 'min',
+    seen,
+    problem: '',
+  };
 }
 
 /** Completes a draft that began before the configuration was loaded. */
@@ -129,7 +151,7 @@ export function configure(flow: Flow, config: TagConfig | undefined): Flow {
 }
 
 /** Applies the operator's input. During review, only the reason can change. */
-export function edit(flow: Flow, change: Partial<Pick<Draft, 'text' | 'reason' | 'rate' | 'rateUnit'>>): Flow {
+export function edit(flow: Flow, change: Partial<Pick<Draft, 'text' | 'argumentTexts' | 'reason' | 'rate' | 'rateUnit'>>): Flow {
   if (flow.stage === 'review') return change.reason === undefined ? flow : { ...flow, reason: change.reason };
   return flow.stage === 'editing' ? { ...flow, ...change, problem: '' } : flow;
 }
@@ -138,6 +160,8 @@ export function edit(flow: Flow, change: Partial<Pick<Draft, 'text' | 'reason' |
 export function review(flow: Flow): Flow {
   if (flow.stage !== 'editing') return flow;
   const { problem: _, ...draft } = flow;
+  const { problem } = parseArguments(flow.argumentTexts);
+  if (problem) return { ...flow, problem };
   const entry = parseEntry(flow.text, flow.type, flow.labels);
   if (entry.value && Number.isNaN(requestedRate(flow))) return { ...flow, problem: 'Type a rate above 0, or leave it empty.' };
   return entry.value ? { ...draft, stage: 'review', value: entry.value } : { ...flow, problem: entry.problem };
@@ -189,11 +213,11 @@ export function applySelection(flow: Flow, id: string, result: { untilMs: number
 /** Builds the request for the command that the operator confirmed. */
 export function confirm(flow: Flow, context: RequestContext): Flow {
   if (flow.stage !== 'review' || (needsSelection(flow) && selectedMs(flow, context.siteMs) === 0)) return flow;
-  const { tag, kind, config, value, seen, reason } = flow;
+  const { tag, kind, config, value, seen, reason, argumentTexts } = flow;
   const fields = {
     id: flow.selection?.id ?? context.id,
     tag,
-    value,
+    ...(argumentTexts.size > 0 ? { argumentsJson: argumentsJson(argumentTexts) } : { value }),
     deadlineUnixMs: BigInt(Math.round(context.siteMs) + DEADLINE_MS),
     wait: WaitLevel.COMMITTED,
     waitMsMax: COMMIT_MS_MAX,
@@ -205,6 +229,7 @@ export function confirm(flow: Flow, context: RequestContext): Flow {
     tag,
     kind,
     from: seen.value,
+    argumentTexts,
     request:
       kind === 'action'
         ? create(RunActionRequestSchema, fields)

@@ -71,7 +71,8 @@ export class Commands implements StatePart {
 
   /** Starts a draft for the tag, unless it has one or accepts no setpoint. */
   startDraft(reading: TagReading, readback: Value | undefined): void {
-    if (canStart(reading, this.flows.get(reading.tag))) this.setFlow(reading.tag, begin(reading, readback, this.configOf(reading.tag)));
+    const previous = this.flows.get(reading.tag);
+    if (canStart(reading, previous)) this.setFlow(reading.tag, begin(reading, readback, this.configOf(reading.tag), previous));
   }
 
   /** Goes straight to review for a switch state, the safe value or an action. Without `text`, uses the draft's default. */

@@ -35,6 +35,9 @@ export class SiteConfig implements StatePart {
     return this.query.data?.capabilities[path.split('/')[1] ?? ''];
   }
 
+  /** Checks whether a device is a program. `path` is that of the device or of one of its tags. */
+  isProcedure = (path: string): boolean => this.capabilitiesOf(path)?.isProgram === true;
+
   /** Returns a tag's configuration, or undefined if the tag is unknown or the configuration is not loaded. */
   tagOf(path: string): Tag | undefined {
     const [, device = '', tag = ''] = path.split('/');

@@ -16,7 +16,16 @@
   /** The groups, with the icon of each page. A page that is not listed here goes into the last group. */
   const GROUPS: Record<string, Record<string, IconName>> = {
     '': { overview: 'overview', screens: 'screen' },
-    Lab: { devices: 'device', tags: 'tag', trends: 'trend', alarms: 'alarm', commands: 'command', presets: 'preset', logbook: 'logbook' },
+    Lab: {
+      devices: 'device',
+      tags: 'tag',
+      trends: 'trend',
+      alarms: 'alarm',
+      commands: 'command',
+      runs: 'play',
+      presets: 'preset',
+      logbook: 'logbook',
+    },
     System: { cluster: 'cluster', supervision: 'tree', audit: 'audit', people: 'user' },
   };
   const groupOf = ({ name }: PageEntry) => Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';

@@ -11,7 +11,6 @@
   import OperationButton from '../parts/OperationButton.svelte';
   import Link from '../parts/Link.svelte';
   import Path from '../parts/Path.svelte';
-  import { canOperate } from '../parts/phone';
 
   let { page, command }: { page: AppState; command: Command } = $props();
 
@@ -29,15 +28,16 @@
   <span><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link></span>
   <span>
     {command.kind === CommandKind.ACTION
-      ? 'run'
+      ? `run ${command.argumentsJson}`
       : command.value && `${command.label || formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${unit}`}
     <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}>{nameOf(command.state)}</b>
   </span>
   <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>
   <span class="more">
     {#if command.error}<span>{command.error.code} {command.error.message}</span>{/if}
+    {#if command.resultJson}<span>Result: {command.resultJson}</span>{:else if isPending(command)}<span>{command.progress}</span>{/if}
     <span class="quiet small">{stages}</span>
-    {#if isCancellable(command, epoch) && canOperate(page)}
+    {#if isCancellable(command, epoch) && page.isOperable}
       <OperationButton
         {page}
         call="CancelCommand"

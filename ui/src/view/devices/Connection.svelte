@@ -9,7 +9,7 @@
   import { canOperate } from '../parts/phone';
   import Control from '../setpoint/Control.svelte';
   import { formatReading } from '../tags/reading';
-  import { healthOf } from './devices';
+  import { healthOf, isPolled } from './devices';
 
   interface Props {
     page: AppState;
@@ -27,8 +27,8 @@
   const quarantine = $derived(
     page.site.cluster?.segments.find((each) => each.name === segment)?.quarantined.find((each) => each.device === name),
   );
-  const polled = $derived(readings.filter(({ onRequest }) => !onRequest));
-  /** A tag that is read on request is usually stale, so it counts only if the device has no others. */
+  const polled = $derived(readings.filter(isPolled));
+  /** The other tags count only if the device has no polled ones. */
   const tags = $derived(
     (polled.length > 0 ? polled : readings).map(({ tag }) => {
       const shown = formatReading(page.tags.store, page.tags.store.idOf(tag) ?? -1, page.site.ms);

@@ -3,6 +3,7 @@
   import { isWritable } from '../../command/entry';
   import { isRampActive } from '../../command/ramp';
   import { isAnnunciated } from '../../data/alarms';
+  import { Access } from '../../gen/labkeeper/v1/site_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import AddNote from '../logbook/AddNote.svelte';
@@ -12,6 +13,8 @@
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
   import Trend from '../parts/Trend.svelte';
+  import DeviceProgram from '../runs/DeviceProgram.svelte';
+  import { isBuiltInTag, RUNS_LEVEL } from '../runs/runs';
   import AddToScreen from '../screens/AddToScreen.svelte';
   import { describeTag } from '../../format/alarm';
   import Connection from './Connection.svelte';
@@ -42,24 +45,35 @@
   );
   const path = $derived(readings[0]?.tag.split('/').slice(0, 2).join('/') ?? device);
   const config = $derived(page.config.site?.devices[name]);
-  const isProgram = $derived(page.config.capabilitiesOf(path)?.isProgram);
+  const isProcedure = $derived(page.config.isProcedure(path) && page.replayMs === undefined && !page.access.isRemote);
+  /** Without a form, a procedure is started through its tags. */
+  const hasForm = $derived(isProcedure && !!config?.tags['run_record'] && (page.site.cluster?.level ?? 0) >= RUNS_LEVEL);
+  const isAction = ({ tag }: TagReading) => page.config.tagOf(tag)?.action !== undefined;
+  const isInForm = (reading: TagReading) => hasForm && (isBuiltInTag(reading.tag) || (isWritable(reading) && !isAction(reading)));
+  /** The tags under Readings. An action that cannot be read has only its control. */
+  const listed = $derived(readings.filter((each) => !isInForm(each) && !(isAction(each) && each.access === Access.WRITE)));
 
   const { subject } = $derived(page.address.route);
   /** The tag whose history is shown: the selected one, else the first with an alarm, with a normal range, or with a numeric value. */
   const shown = $derived(
-    readings.find(({ tag }) => tag === subject) ??
-      readings.find(({ tag }) => page.alarms.byTag.has(tag)) ??
-      readings.find(({ tag }) => page.config.scaleOf(tag)?.normal) ??
-      readings.find(({ type }) => type !== 'bool') ??
-      readings[0],
+    listed.find(({ tag }) => tag === subject) ??
+      listed.find(({ tag }) => page.alarms.byTag.has(tag)) ??
+      listed.find(({ tag }) => page.config.scaleOf(tag)?.normal) ??
+      listed.find(({ type }) => type !== 'bool') ??
+      listed[0],
   );
 
   const shownTag = $derived(shown?.tag ?? '');
 
-  const writable = $derived(readings.filter(isWritable));
+  const isCheckpoint = ({ tag }: TagReading) => page.config.isProcedure(tag) && tag.endsWith('/progress');
+  const writable = $derived(readings.filter((each) => isWritable(each) && !isCheckpoint(each) && (!isInForm(each) || each.hold)));
+  const parameters = $derived(readings.filter((each) => isInForm(each) && !isBuiltInTag(each.tag) && !each.hold));
+  const isParameterChosen = $derived(parameters.some(({ tag }) => tag === subject));
   const isChangingOrHeld = ({ tag, ramp, hold }: TagReading) => page.commands.flows.has(tag) || isRampActive(ramp) || hold !== undefined;
   const controlTags = $derived(
-    writable.length <= CONTROLS_MAX ? writable : writable.filter((each) => each.tag === subject || isChangingOrHeld(each)),
+    writable.length <= CONTROLS_MAX
+      ? writable
+      : writable.filter((each) => each.tag === subject || isChangingOrHeld(each) || !listed.includes(each)),
   );
   const alarms = $derived(page.alarms.all.filter((alarm) => isAnnunciated(alarm) && alarm.alarm.startsWith(`${path}/`)));
 
@@ -92,11 +106,23 @@
   <PinnedNotes {page} device={path} />
   <div class="face">
     <div>
-      <Panel title="Readings">
-        <Readings {page} {readings} chosen={subject} onopen={() => void controls[subject]?.start()} {onclose} bind:this={table} />
-        {#each alarms as alarm (alarm.alarm)}<DeviceAlarm {page} {alarm} />{/each}
-      </Panel>
-      {#if isProgram && page.replayMs === undefined && !page.access.isRemote}
+      {#if hasForm}{#key path}<DeviceProgram {page} device={path} />{/key}{/if}
+      {#if listed.length + alarms.length > 0}
+        <Panel title={listed.length > 0 ? 'Readings' : 'Alarms'}>
+          {#if listed.length > 0}
+            <Readings
+              {page}
+              readings={listed}
+              chosen={subject}
+              onopen={() => void controls[subject]?.start()}
+              {onclose}
+              bind:this={table}
+            />
+          {/if}
+          {#each alarms as alarm (alarm.alarm)}<DeviceAlarm {page} {alarm} />{/each}
+        </Panel>
+      {/if}
+      {#if isProcedure}
         {#key path}<ProgramRun {page} device={path} />{/key}
       {/if}
       {#if shown}
@@ -118,6 +144,12 @@
       {/each}
       {#if controlTags.length < writable.length}
         <p class="quiet">{writable.length} tags can be written. Choose one under Readings.</p>
+      {/if}
+      {#if parameters.length > 0}
+        <details class="card" open={isParameterChosen}>
+          <summary>Defaults of the form, and inputs during a run</summary>
+          {#each parameters as { tag } (tag)}<TagControl {page} {tag} onleave={() => {}} />{/each}
+        </details>
       {/if}
       {#if page.replayMs === undefined}<Interlocks {page} device={path} />
       {:else}<p class="card quiet">
@@ -152,6 +184,13 @@
     display: flex;
     flex-direction: column;
     gap: 10px;
+  }
+  summary {
+    font-weight: 600;
+    cursor: pointer;
+  }
+  details > :global(section) {
+    margin-top: 8px;
   }
   @media (max-width: 999px) {
     .face {

@@ -1,13 +1,18 @@
-<!-- The current or last run of a program: its state, one page of its steps, and the traceback of a failure. -->
+<!-- A run of a program: its state, one page of its steps, and the traceback of a failure. -->
 <script lang="ts">
+  import { runsApi } from '../../api/runs';
   import { formatDate, formatDay, formatSpan } from '../../format/time';
   import type { RunStep } from '../../gen/labkeeper/v1/run_pb.js';
+  import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import Panel from '../parts/Panel.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
+  import { hasEnded, toMs } from '../runs/runs';
+  import { pageOfSteps, parseSteps } from '../runs/stored-steps';
 
-  let { page, device }: { page: AppState; device: string } = $props();
+  /** Without `record`, it shows the program's current or last run. */
+  let { page, device, record }: { page: AppState; device: string; record?: RunRecord } = $props();
 
   /** Polling interval, in ms. A page of steps is a few kB. */
   const EVERY_MS = 1_000;
@@ -17,8 +22,16 @@
   /** The page that the user has turned to. Without one, or after a new run has started, the latest steps are shown. */
   let turned = $state<{ run: string; from: number }>();
 
+  /** The steps of a run whose journal has been replaced. They can take megabytes, and are fetched once. */
+  let stored: ReturnType<typeof parseSteps> | undefined;
+
   async function fetchData() {
+    if (stored !== undefined) return pageOfSteps(stored, PAGE_STEPS, turned?.from);
     const response = await page.client.getRun(device, PAGE_STEPS, turned?.from);
+    if (record && response.run?.id !== record.journalId) {
+      if (hasEnded(record)) stored = parseSteps(await runsApi(page.client).document(record.id, 'steps'), record.journalId);
+      return pageOfSteps(stored, PAGE_STEPS, turned?.from);
+    }
     return turned && turned.run !== response.run?.id ? page.client.getRun(device, PAGE_STEPS) : response;
   }
 
@@ -29,8 +42,6 @@
     return query.start();
   });
 
-  const toMs = (ns: bigint) => Number(ns / 1_000_000n);
-
   function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
     if (['resume', 'keep', 'parameter', 'failure', 'hold'].includes(kind)) return '';
     if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
@@ -38,16 +49,16 @@
   }
 </script>
 
-<Panel title="Run" subtitle={query.data?.run ? (query.data.run.end?.state ?? 'running') : ''}>
+<Panel title={record ? 'Steps' : 'Run'} subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'running') : ''}>
   <QueryResult {query} subject="The run">
     {#snippet children({ run, stepCount })}
       {#if run}
         {@const first = run.steps[0]?.number ?? 0}
         {@const next = first + run.steps.length}
-        <p class="quiet">
-          Started {formatDate(toMs(run.startedUnixNs))}{run.end ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}` : ''}.
-        </p>
-        {#if run.end?.message}<p class="wrong">{run.end.message}</p>{/if}
+        {#if !record}<p class="quiet">
+            Started {formatDate(toMs(run.startedUnixNs))}{run.end ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}` : ''}.
+          </p>
+          {#if run.end?.message}<p class="wrong">{run.end.message}</p>{/if}{/if}
         {#if run.full && run.end && stepCount === 0}
           <p class="quiet">The steps are not stored, because other programs needed the space.</p>
         {:else if run.full}
@@ -59,12 +70,14 @@
             <li>
               <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
               <span>
-                <span class="quiet">{step.kind}</span>
-                {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}
+                {#if step.kind === 'resume'}Continued after a restart or a takeover{step.name === 'resumed' ? '' : ', to clean up'}
+                {:else}<span class="quiet">{step.kind}</span> {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}{/if}
                 {#if step.result}<code class="quiet">{step.result}</code>{/if}
               </span>
               <span>
-                <span class:failed={step.state === 'failed'} class:moving={step.state === 'running'}>{step.state}</span>
+                {#if step.kind !== 'resume'}<span class:failed={step.state === 'failed'} class:moving={step.state === 'running'}
+                    >{step.state}</span
+                  >{/if}
                 <span class="quiet">{timing(step)}</span>
               </span>
             </li>
@@ -81,7 +94,7 @@
         {/if}
         {#if run.end?.traceback}<pre class="small" aria-label="Traceback">{run.end.traceback}</pre>{/if}
       {:else}
-        <p class="quiet">No run is recorded. Runs are recorded from feature level 3.</p>
+        <p class="quiet">{record ? 'No steps are stored.' : 'No run is recorded. Runs are recorded from feature level 3.'}</p>
       {/if}
     {/snippet}
   </QueryResult>

@@ -5,6 +5,7 @@ import type { Scale } from '../../data/bands';
 import { formatBound } from '../../format/number';
 import type { Trust } from '../../format/quality';
 import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
+import { Access } from '../../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
 export interface Health {
@@ -27,6 +28,11 @@ export function deviceOf(path: string): string {
   return path.split('/').slice(0, 2).join('/');
 }
 
+/** Checks whether a tag's quality shows its device's health. An action has no reading, and a tag that is read on request is often stale. */
+export function isPolled({ access, onRequest }: Pick<TagReading, 'access' | 'onRequest'>): boolean {
+  return access !== Access.WRITE && !onRequest;
+}
+
 /** Returns all devices, sorted by segment and name. `trustOf` returns the current health of the tag with that id. */
 export function devicesOf(
   readings: readonly TagReading[],
@@ -35,20 +41,20 @@ export function devicesOf(
   quarantined: ReadonlyMap<string, string>,
 ): Device[] {
   const worst = new Map([...alarms].reverse().flatMap((alarm) => (isAnnunciated(alarm) ? [[deviceOf(alarm.alarm), alarm] as const] : [])));
-  const byPath = new Map<string, { owner: string; tags: Health[]; onRequestTags: Health[] }>();
-  readings.forEach(({ tag, owner, onRequest }, id) => {
+  const byPath = new Map<string, { owner: string; tags: Health[]; otherTags: Health[] }>();
+  readings.forEach((reading, id) => {
+    const { tag, owner } = reading;
     const path = deviceOf(tag);
-    const device = byPath.get(path) ?? { owner, tags: [], onRequestTags: [] };
-    // A tag that is read on request is usually stale, which says nothing about its device.
-    (onRequest ? device.onRequestTags : device.tags).push(trustOf(id));
+    const device = byPath.get(path) ?? { owner, tags: [], otherTags: [] };
+    (isPolled(reading) ? device.tags : device.otherTags).push(trustOf(id));
     byPath.set(path, device);
   });
   return [...byPath]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([path, { owner, tags, onRequestTags }]) => ({
+    .map(([path, { owner, tags, otherTags }]) => ({
       path,
       owner,
-      health: healthOf(tags.length > 0 ? tags : onRequestTags, quarantined.get(path.split('/')[1] ?? '')),
+      health: healthOf(tags.length > 0 ? tags : otherTags, quarantined.get(path.split('/')[1] ?? '')),
       alarm: worst.get(path),
     }));
 }

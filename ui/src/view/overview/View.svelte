@@ -24,6 +24,7 @@
   import ActiveAlarms from './ActiveAlarms.svelte';
   import { keyTagsOf, tagsPerCard } from './key-tags';
   import Missed from './Missed.svelte';
+  import Running from './Running.svelte';
   import StatusBanner from './StatusBanner.svelte';
   import Segment from './Segment.svelte';
 
@@ -38,7 +39,7 @@
   const segmentsWithTags = $derived(
     segments.map((segment) => ({
       segment,
-      tags: site ? keyTagsOf(site, segment.name, page.alarms.byTag, tagsPerCard(segments.length)) : [],
+      tags: site ? keyTagsOf(site, segment.name, page.alarms.byTag, tagsPerCard(segments.length), page.config.isProcedure) : [],
     })),
   );
   const chosen = $derived(page.address.route.subject);
@@ -85,6 +86,7 @@
   <StatusBanner {page} />
   <div class="above" class:phone={phone.current} {@attach isReviewing && steadyHeight}>
     <Missed {page} />
+    {#if page.replayMs === undefined && !page.access.isRemote}<Running {page} />{/if}
     <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
     <div class="cards" bind:this={cards} onkeydown={onKey}>
       {#each segmentsWithTags as { segment, tags } (segment.name)}

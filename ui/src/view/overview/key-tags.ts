@@ -23,13 +23,21 @@ export function tagsPerCard(segments: number): number {
 
 /**
  * Returns a segment's key tags: those with an active alarm, then those with configured alarms, then writable numbers, then other numbers.
+ * A procedure's tags count only with an active alarm, because they say little about the lab.
  */
-export function keyTagsOf(site: Site, segment: string, alarms: ReadonlyMap<string, AlarmStatus>, count: number): KeyTag[] {
+export function keyTagsOf(
+  site: Site,
+  segment: string,
+  alarms: ReadonlyMap<string, AlarmStatus>,
+  count: number,
+  isProcedure = (_path: string) => false,
+): KeyTag[] {
   const chosen = Object.entries(site.devices)
     .filter(([, device]) => device.segment === segment)
     .flatMap(([device, { tags }]) =>
       Object.entries(tags).map(([name, tag]) => ({ path: `${segment}/${device}/${name}`, device, name, tag })),
     )
+    .filter(({ path }) => alarms.has(path) || !isProcedure(path))
     .map((each) => ({ ...each, rank: rankOf(each.tag, alarms.get(each.path)) }))
     .sort((a, b) => a.rank - b.rank || (a.path < b.path ? -1 : 1))
     .slice(0, count);

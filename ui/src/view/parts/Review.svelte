@@ -14,6 +14,7 @@
     /** Whether the site records the user and the reason. */
     needsName?: boolean;
     hasReasonField?: boolean;
+    cancelText?: string;
     send: (id: string, reason: string) => Promise<unknown>;
     /** Called after success or cancellation. */
     onclose: () => void;
@@ -26,6 +27,7 @@
     canConfirm = true,
     needsName = true,
     hasReasonField = true,
+    cancelText = 'Cancel',
     send,
     onclose,
     children,
@@ -77,7 +79,7 @@
     <OperationButton {page} {name} send={submit} ondone={onclose} disabled={!canConfirm} primary {...buttonProps} bind:this={button}
       >{title}</OperationButton
     >
-    <button disabled={isPending} onclick={onclose}>Cancel</button>
+    <button disabled={isPending} onclick={onclose}>{cancelText}</button>
   </div>
 </section>
 

@@ -7,7 +7,7 @@ import type { AppState } from '../../state/page.svelte';
 export const phone = new MediaQuery('(max-width: 499px), (max-height: 499px) and (pointer: coarse)');
 
 /**
- * Checks whether devices can be written here. Acknowledging, shelving, holding a ramp and writing a note need only `page.isOperable`.
+ * Checks whether devices can be written here. Acknowledging, shelving, pausing, stopping and writing a note need only `page.isOperable`.
  */
 export function canOperate(page: AppState): boolean {
   return page.isOperable && (!phone.current || page.config.site?.phoneWrites === true);

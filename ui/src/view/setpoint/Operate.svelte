@@ -5,6 +5,7 @@
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, isWritable } from '../../command/entry';
   import { back, editable, kindOf, canStart, needsSelection, selectedMs } from '../../command/flow';
+  import { isPending } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { Query } from '../../state/query.svelte';
@@ -12,6 +13,8 @@
   import { actionOf, SETPOINT } from '../keys';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import { canOperate, phone } from '../parts/phone';
+  import ActionStatus from './ActionStatus.svelte';
+  import ArgumentsForm from './ArgumentsForm.svelte';
   import Countersign from './Countersign.svelte';
   import Blockers from './Blockers.svelte';
   import RampProgress from './RampProgress.svelte';
@@ -43,10 +46,20 @@
   const reading = $derived(page.tags.snapshots >= 0 ? page.tags.readingOf(tag) : undefined);
   const config = $derived(page.config.tagOf(tag));
   const kind = $derived(kindOf(reading?.type ?? '', config));
+  const hasArguments = $derived(reading?.type !== 'bool' || !!config?.action?.needsValue || reading.parameters.length > 0);
   /** Whether the value is typed. Otherwise it is chosen with a button, or fixed. */
-  const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && (reading?.type !== 'bool' || !!config?.action?.needsValue)));
+  const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && hasArguments));
   const flow = $derived(page.commands.flows.get(tag));
-  const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
+  /** A program stores its own state in this tag. */
+  const isCheckpoint = $derived(tag.endsWith('/progress') && page.config.isProcedure(tag));
+  const isOperable = $derived(reading !== undefined && isWritable(reading) && !isCheckpoint && canOperate(page));
+  /** The call of an action that is running, or else the last one. Another user may have sent it. */
+  const call = $derived.by(() => {
+    if (kind !== 'action' || page.replayMs !== undefined) return undefined;
+    const own = flow?.stage === 'sent' && flow.command ? [flow.command] : [];
+    const calls = page.commands.latest.filter((command) => command.tag === tag);
+    return calls.findLast(isPending) ?? (flow ? own[0] : calls[0]);
+  });
   const isRamping = $derived(isRampActive(reading?.ramp));
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
   /** Whether the device has lost the value of this tab's command, whose steps end with "Verified". */
@@ -178,7 +191,9 @@
     {#if flow?.stage !== 'review' && (twoPersonSelection || reading.hold)}<PinnedNotes {page} {tag} />{/if}
     {#if flow?.stage !== 'review'}{@render blockers()}{/if}
     {#if isRamping}<RampProgress {page} {reading} beside={hasDraft ? undefined : choices} />{/if}
-    {#if flow?.stage === 'editing'}
+    {#if flow?.stage === 'editing' && flow.argumentTexts.size > 0}
+      <ArgumentsForm {page} {flow} {keepFocus} />
+    {:else if flow?.stage === 'editing'}
       <SetpointForm {page} {reading} {flow} {focusEntry} {keepFocus} />
     {:else if flow?.stage === 'review'}
       <Review
@@ -193,14 +208,17 @@
       />
     {:else}
       {#if flow && !isRamping && !isLost}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
+      {#if call}<ActionStatus {page} command={call} />{/if}
       {#if !isRamping && (!flow || flow.finished)}{@render choices()}{/if}
     {/if}
     {#if isStoppable && !isRamping}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
     {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}
     <!-- A takeover adds blockers. Above the review, they would move Confirm. -->
     {#if flow?.stage === 'review'}{@render blockers()}{/if}
-  {:else if reading && isWritable(reading) && phone.current && page.isOperable}
-    {#if isRamping}<RampProgress {page} {reading} />{/if}
+  {:else if reading && isWritable(reading) && !isCheckpoint && phone.current && page.isOperable}
+    {#if call}<ActionStatus {page} command={call} />{/if}
+    {#if isRamping}<RampProgress {page} {reading} />
+    {:else if isStoppable}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
     <p class="quiet">Read-only on a phone, unless the site file has <code>phone_writes = true</code>.</p>
   {/if}
   {@render below?.()}

@@ -60,7 +60,7 @@
       <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span>to {formatSetpoint(ramp.target)} {unit}</span>
     </div>
     {#if page.isOperable}<div class="actions">
-        {#each rampControls(ramp).filter(({ how }) => how === RampSteer.HOLD || canOperate(page)) as { how, text, isEnabled } (how)}
+        {#each rampControls(ramp).filter(({ how }) => how !== RampSteer.RESUME || canOperate(page)) as { how, text, isEnabled } (how)}
           <OperationButton
             {page}
             call="SteerRamp"

@@ -1,5 +1,6 @@
 <!-- The review of a value before it is written. Only Confirm writes. -->
 <script lang="ts">
+  import { parseArguments } from '../../command/arguments';
   import { deltaOf, formatSetpoint, warningOf, describeOrigin } from '../../command/entry';
   import { begin, edit, type Flow, hasConflict, isSelecting, needsSelection, review, selectedMs, requestedRate } from '../../command/flow';
   import { formatRate, rampDurationMs } from '../../command/ramp';
@@ -9,6 +10,7 @@
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
+  import Facts from '../parts/Facts.svelte';
   import Link from '../parts/Link.svelte';
   import ReasonFields from './ReasonFields.svelte';
 
@@ -78,6 +80,7 @@
     </span>
     <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
   </p>
+  <Facts label="Arguments" rows={parseArguments(flow.argumentTexts).values} />
   {#if rate !== undefined}
     <p class="quiet">
       Ramps at {formatRate(rate, reading.unit, requested ? flow.rateUnit : undefined)}{Number.isNaN(durationMs)

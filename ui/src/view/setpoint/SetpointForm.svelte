@@ -44,7 +44,7 @@
 </script>
 
 <form onsubmit={onReview} autocomplete="off">
-  <label for="{idPrefix}-entry">New value</label>
+  <label for="{idPrefix}-entry">{reading.parameters[0] ?? 'New value'}</label>
   <span class="entry">
     <input
       id="{idPrefix}-entry"

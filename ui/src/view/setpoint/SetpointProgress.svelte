@@ -13,10 +13,14 @@
   // Until a node responds, only the request is known.
   const command = $derived(flow.command ?? create(CommandSchema, { id: flow.request.id, state: CommandState.RECEIVED }));
   const error = $derived(command.error ?? flow.error);
+  const hasRefusedArguments = $derived(flow.argumentTexts.size > 0 && command.state === CommandState.FAILED);
 </script>
 
 <div class="progress" data-testid="progress" data-command={flow.request.id}>
-  <Steps steps={stepsOf(hasInternals ? command : { ...command, logIndex: 0n }, flow.requestedMs, flow.isVerified)}>
+  <Steps
+    steps={stepsOf(hasInternals ? command : { ...command, logIndex: 0n }, flow.requestedMs, flow.isVerified)}
+    isAction={flow.kind === 'action'}
+  >
     {#if flow.kind !== 'action'}{formatSetpoint(flow.from, labels)} → {formatSetpoint(flow.request.value, labels)}{/if}
   </Steps>
   {#if error}
@@ -25,7 +29,8 @@
         {#if error.code}<b>{error.code}</b>{/if}
         {error.message}
       </p>
-      {#if error.remedy}<p class="quiet">{error.remedy}</p>{/if}
+      {#if hasRefusedArguments}<p class="quiet">Correct the arguments if the message names one. Otherwise check the device.</p>
+      {:else if error.remedy}<p class="quiet">{error.remedy}</p>{/if}
       {#if !flow.finished}<p class="quiet">Retrying with the same id, so nothing is written twice.</p>{/if}
     </div>
   {/if}

@@ -6,11 +6,15 @@
   import Icon from '../parts/Icon.svelte';
 
   /** `children` follows the state in the line. */
-  let { steps, children }: { steps: readonly Step[]; children: Snippet } = $props();
+  let { steps, isAction = false, children }: { steps: readonly Step[]; isAction?: boolean; children: Snippet } = $props();
 
   const ICONS = { done: 'check', current: 'clock', waiting: 'clock', failed: 'warning' } as const;
   const last = $derived(steps.findLast(({ state }) => state !== 'waiting'));
   const IN_PROGRESS: Record<string, string> = { Committed: 'Sending …', Written: 'Writing …', Verified: 'Verifying …' };
+  const summary = $derived.by(() => {
+    if (isAction && last?.name === 'Written') return last.state === 'current' ? 'Running …' : 'Done';
+    return last?.state === 'current' ? IN_PROGRESS[last.name] : last?.name;
+  });
 
   const SCREEN_READER_LABELS = { done: 'done', current: 'in progress', waiting: 'not yet', failed: 'ended here' };
 </script>
@@ -18,7 +22,7 @@
 <details>
   <summary class={last?.state} title="Show the steps" data-testid="outcome">
     <Icon name={ICONS[last?.state ?? 'waiting']} />
-    <b>{last?.state === 'current' ? IN_PROGRESS[last.name] : last?.name}</b>
+    <b>{summary}</b>
     <span>{@render children()}</span>
     <Icon name="down" />
   </summary>
