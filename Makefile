@@ -35,9 +35,11 @@ PACKAGED := target/package-build/dist/labkeeper
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 23
 
+# The demo's procedure needs the Python package, which the tests' environment has.
+DEMO_PYTHON = $(if $(LABKEEPER_PYTHON),,$(if $(wildcard python/.venv/bin/python),LABKEEPER_PYTHON=$(CURDIR)/python/.venv/bin/python))
 demo: ui ## run a simulated lab and three nodes on this machine; DEMO="--nodes 5 --fresh" passes options
 	@$(STEP) "build the node" cargo build --profile demo --features require-ui -p labkeeper
-	exec target/demo/labkeeper demo $(DEMO)
+	$(DEMO_PYTHON) exec target/demo/labkeeper demo $(DEMO)
 
 clean-demo: ## remove the demo's data
 	rm -rf .demo
@@ -79,10 +81,10 @@ ui-shots: ui ## take screenshots of every page at 360, 800 and 1280 px, light an
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "screenshots" npm --prefix tests/browser run shots
 
-pictures: ui ## retake the pictures of the README and the manual from the demo, into docs/images
+pictures: ui python-package ## retake the pictures of the README and the manual from the demo, into docs/images
 	@$(STEP) "build the node" cargo build --profile demo --features require-ui -p labkeeper
 	@$(STEP) "browser" tests/browser/setup.sh
-	@$(STEP) "pictures" node tests/browser/pictures.mjs target/demo/labkeeper
+	@$(STEP) "pictures" env LABKEEPER_PYTHON=$(CURDIR)/python/.venv/bin/python node tests/browser/pictures.mjs target/demo/labkeeper
 
 check: ## check a change in minutes: format, lints, the tests of what differs from BASE=REVISION, and smoke tests
 	@$(IN_MEMORY) scripts/check.sh $(BASE)

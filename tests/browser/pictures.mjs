@@ -114,6 +114,37 @@ async function showNormalOperation(lab) {
   await lab.picture('trends', `trends?of=${traces.join()}&window=1h`, 800, (page) => page.locator('canvas').first().waitFor());
 }
 
+/** The demo has its procedure only if LABKEEPER_PYTHON has the package. */
+async function showRuns(lab) {
+  const start = (label, rise, points) =>
+    lab.post('runs/start', {
+      actor: USER,
+      requestId: crypto.randomUUID(),
+      program: 'step-response',
+      label,
+      queue: true,
+      parameters: [
+        { name: 'rise', value: { number: rise } },
+        { name: 'points', value: { integer: points } },
+      ],
+    });
+  await lab.picture('run-form', 'runs', 560, async (page) => {
+    await button(page, 'Start …').click();
+    await page.getByLabel('Label').fill('New thermocouple');
+  });
+  await start('Empty tube', 5, 10);
+  await start('With sample 7', 5, 50);
+  await start('With sample 7, larger step', 10, 60);
+  await start('With sample 7, cooling', -10, 60);
+  await lab.picture('runs', 'runs', 860, (page) =>
+    page
+      .getByTestId('rows')
+      .getByText(/^[34]\d rows/)
+      .waitFor({ timeout: WARM_UP_MS_MAX }),
+  );
+  for (const id of [4, 3, 2]) await lab.post('runs/stop', { actor: USER, id });
+}
+
 /** Runs in the page. Replaces it with a static copy once the pumps are hatched, because a screenshot can take longer than the takeover. */
 function freezeIfHatched() {
   if (!document.querySelector('[data-symbol=pump] pattern')) return false;
@@ -173,6 +204,7 @@ const exited = once(demo, 'exit');
 try {
   const lab = new Lab(browser, await addressOf(demo));
   await showNormalOperation(lab);
+  await showRuns(lab);
   await showFailover(lab);
   await showAlarm(lab);
 } finally {

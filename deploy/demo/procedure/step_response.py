@@ -1,5 +1,7 @@
 """The procedure of the demo."""
 
+import time
+
 from labkeeper import Lab
 from labkeeper.program import Kept, Program
 
@@ -18,7 +20,10 @@ class StepResponse(Program):
         before = self.step("read the setpoint", lambda: float(lab.measure(f"{zone}_setpoint")))
         try:
             self.once("change the setpoint", lab.set, f"{zone}_setpoint", before + self.rise)
-            for point in range(self.points):
+            began = self.step("note the time", time.time)
+            for _ in range(self.points):
                 self.sleep("1s")
+                temperature, output = lab.measure(f"{zone}_temperature"), lab.measure(f"{zone}_output")
+                self.record(elapsed=(time.time() - began, "s"), temperature=temperature, output=output)
         finally:
             self.once("restore the setpoint", lab.set, f"{zone}_setpoint", before)
