@@ -46,7 +46,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
 
 def _stop_run(lab: Lab, program: str) -> None:
     lab.set(f"{program}/running", False, reason=REASON, wait="written")
-    lab.until(f"{program}/state", lambda state: state != "running", timeout=CLEANUP_S, progress=False)
+    lab.until(f"{program}/state", lambda state: state != "running", timeout=CLEANUP_S)
 
 
 def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:

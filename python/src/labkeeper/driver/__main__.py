@@ -106,7 +106,7 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tag
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
     if not segments:
-        text = _site_file.add_segment(text, device["segment"])
+        text = _site_file.add_segment(text, str(device["segment"]))
     elif device["segment"] not in segments:
         raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
     tables, value_actions = _site_file.tags(cls), _site_file.value_actions(cls)
