@@ -17,7 +17,7 @@ from rigging import good, running, serving
 
 import labkeeper
 from labkeeper._dev.__main__ import split_by_file
-from labkeeper._dev.folder import Folder
+from labkeeper._dev.folder import Device, Folder
 from labkeeper._dev.watch import Watch
 from labkeeper._dev_port import find_port
 from labkeeper.driver import Twin
@@ -122,11 +122,12 @@ def terminal(tmp_path, monkeypatch):
 def test_a_day_at_the_bench(terminal):
     (terminal.folder / "lamp.py").write_text(OVEN.replace("from scaling import FACTOR", "FACTOR = 7").replace(", safe=0", ""))
     with serving(Instrument) as oven, serving(Instrument) as lamp, socket.create_server(("127.0.0.1", taken := free_port())):
+        lamp_link = f"TCPIP::{lamp.address.replace(':', '::')}::SOCKET?backend=@py"
         with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", taken) as dev:
             terminal.expect(r"is in use.*live plot: http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power\n.*Ctrl-C")
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/reading") == 1
-            assert "another `labkeeper dev` runs" in terminal.run("dev", "lamp.py", "--link", f"tcp://{lamp.address}", "--timeout", "20s")
+            assert "another `labkeeper dev` runs" in terminal.run("dev", "lamp.py", "--link", lamp_link, "--timeout", "20s")
             assert good(lab, "bench/lamp/reading") == 7
             assert "bench/lamp/reading" in terminal.run("get")
             lab.set("bench/lamp/power", 3, wait="verified")
@@ -178,12 +179,12 @@ def test_file_moves_to_a_new_site_and_a_narrowed_limit_follows(terminal, tmp_pat
         link, folder = f"tcp://{oven.address}", Folder(terminal.folder)
         deploy = ["driver", "deploy", "oven.py", "--endpoint", site.endpoints, "--timeout", "30s"]
         create_state_dir(folder.root)
-        folder.device_list.write_text(f'{{"oven": {{"path": "oven.py", "link": "{link}"}}}}')
+        folder.save({"oven": Device("oven.py", link, timeout="20s")})
         folder.publish_port(1)
         assert "`labkeeper dev` controls this instrument" in terminal.run(*deploy, "--link", link, status=2)
         (folder.path / "port").unlink()
         assert "will not start oven again" in terminal.run(*deploy, "--link", link)
-        assert folder.devices() == {}
+        assert folder.devices() == {} and 'timeout = "20s"' in site.cli("site", "show")
         lab = labkeeper.connect(site.endpoints, timeout=60)
         assert good(lab, "bench/oven/reading") == 1
         terminal.save("oven.py", OVEN.replace("(0, 80)", "(-5, 50)").replace("def reading", "def value"))
@@ -203,6 +204,7 @@ def test_mistakes_in_the_command_line_are_named(terminal):
         (["ofen.py"], "ofen.py does not exist"),
         (["my-oven.py"], "like oven_2.py"),
         (["time.py"], "would hide the module time"),
+        (["oven.py", "--link", "oven"], "not a valid link"),
         (["--link", "own"], "name the driver's file"),
         (["oven.py", "--remove", "ofen"], "there is no device ofen"),
     ]:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from .._dev_port import running_port
 from .._settings import PORT_DEFAULT
+from ..driver._address import LINK_HELP, normalize
 from ..driver._deploy import DeployFailed
 from ..driver._keys import parse_setting, suggestion
 from ..driver._port import ConfigError
@@ -26,7 +27,7 @@ _FLAGS = ("-h", "--help", "--leave-outputs")
 _EXAMPLES = """\
 examples:
   labkeeper dev oven.py --link tcp://10.1.0.40:4001
-  labkeeper dev oven.py --link tcp://10.1.0.40:4001 gauge.py --link ASRL/dev/ttyUSB0::INSTR anneal.py
+  labkeeper dev oven.py --link tcp://10.1.0.40:4001 gauge.py --link /dev/ttyUSB0 anneal.py
   labkeeper dev                    start the devices of the last time
   labkeeper dev --remove gauge
 
@@ -55,7 +56,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--leave-outputs", action="store_true", help="at the exit, do not stop runs and moves, and write no safe values")
     add("--program", help=argparse.SUPPRESS)
     add = parser.add_argument_group("options of a file, which are remembered").add_argument
-    add("--link", metavar="ADDRESS", help="tcp://HOST:PORT, a VISA address, a serial port, or own if the class connects by itself")
+    add("--link", metavar="ADDRESS", help=f"{LINK_HELP}; or own if the class connects by itself")
     add("--device", metavar="NAME", help="default: the name of the file")
     add("--class", dest="class_name", metavar="NAME", help="the driver class; required if there are several")
     add("--set", type=parse_setting, action="append", default=[], metavar="NAME=VALUE", help="an argument of __init__")
@@ -82,7 +83,8 @@ def named_devices(groups: list[argparse.Namespace], listed: dict[str, Device]) -
     """Returns the devices of the command line. Options that it leaves out are those of the last time, except that `--set` replaces all."""
     named: dict[str, Device] = {}
     for group in groups:
-        given = {key: value for key in ("link", "class_name", "segment", "timeout") if (value := getattr(group, key))}
+        given = {key: value for key in ("class_name", "segment", "timeout") if (value := getattr(group, key))}
+        given |= {"link": normalize(group.link)} if group.link else {}
         given |= {"settings": dict(group.set)} if group.set else {}
         if not group.path:
             if given or group.device:

@@ -12,19 +12,22 @@ from pathlib import Path
 from typing import Any
 
 from ..driver import _site_file
+from ..driver._address import check_installed
 from ..driver._code import Code, check_settings, is_program
 from ..driver._port import ConfigError
 from ..driver._runtime import kill_process_group
 
 
-def describe(code: Code, class_name: str | None, active_class: str | None, settings: dict[str, Any]) -> dict[str, Any]:
+def describe(code: Code, class_name: str | None, active_class: str | None, link: str, settings: dict[str, Any]) -> dict[str, Any]:
     # The running class stays the choice when the user adds a second one.
     cls = code.load(class_name or (active_class if active_class in code.classes() else None))
     check_settings(cls, settings)
+    check_installed(link)
     return {
         "class": cls.__name__,
         "is_program": is_program(cls),
         "resumes": getattr(cls, "resume_after_code_change", True),
+        "open_timeout": cls.open_timeout,
         "tags": _site_file.tags(cls),
     }
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from .._dev_port import running_port
 from ..driver._port import ConfigError
-from .folder import Folder
+from .folder import Device, Folder
 
 
 def _folders(source: Path) -> list[Folder]:
@@ -16,13 +16,25 @@ def _folders(source: Path) -> list[Folder]:
     return [folder for folder in folders if os.access(folder.path, os.W_OK)]
 
 
+def _has_source(folder: Folder, device: Device, source: Path) -> bool:
+    return (folder.root / device.path).resolve() == source.resolve()
+
+
 def _devices_at(folder: Folder, source: Path, link: str) -> list[str]:
-    """Returns the devices with this instrument. The link `own` names no instrument, so the file stands for it."""
+    """Returns the devices at this address, whatever their options. The link `own` names no address, so the file stands for it."""
     return [
         name
         for name, device in folder.devices().items()
-        if device.link == link and (link != "own" or (folder.root / device.path).resolve() == source.resolve())
+        if (device.link or "").partition("?")[0] == link.partition("?")[0] and (link != "own" or _has_source(folder, device, source))
     ]
+
+
+def remembered(source: Path, name: str) -> Device | None:
+    """Returns the options with which `labkeeper dev` runs this file under this name."""
+    for folder in _folders(source):
+        if (device := folder.devices().get(name)) and _has_source(folder, device, source):
+            return device
+    return None
 
 
 def check_is_other_site(source: Path, endpoint: str | None) -> None:

@@ -82,6 +82,8 @@ class Loader:
         code = open_code(self._folder.root / device.path)
         copy = self._copy(code, device)
         described = self._describe(copy, code, device, active.get("class"))
+        if device.link and device.link.startswith("host://"):
+            raise ConfigError("a driver host runs its own copy of the code, which cannot be reloaded from here; use another --link")
         if not described["is_program"] and not device.link:
             raise ConfigError(f"{described['class']} needs its instrument's address: put --link ADDRESS after {device.path}, or --link own")
         if described["is_program"] and device.link:
@@ -96,7 +98,9 @@ class Loader:
             "class": described["class"],
             "link": device.link or "none",
             "settings": device.settings or None,
-        } | ({"timeout": device.timeout} if device.timeout else {})
+            "timeout": device.timeout or active.get("timeout"),
+            "open_timeout": described["open_timeout"] or active.get("open_timeout"),
+        }
         text = _site_file.add_segment(text, str(keys["segment"]))
         text, notes = _site_file.update_site(text, name, keys, described["tags"], overwrite=True, previous=previous)
         if isinstance(code, Script) and (warning := code.unlisted_data()):
@@ -152,7 +156,8 @@ class Loader:
         return copy if copy.exists() else staging.rename(copy)
 
     def _describe(self, copy: Path, code: Code, device: Device, active_class: str | None) -> dict[str, Any]:
-        request = json.dumps({"class_name": device.class_name, "active_class": active_class, "settings": device.settings})
+        link = device.link or "none"
+        request = json.dumps({"class_name": device.class_name, "active_class": active_class, "link": link, "settings": device.settings})
         with tempfile.TemporaryDirectory() as scratch, Path(scratch, "output").open("w+", errors="replace") as output:
             result = Path(scratch, "result.json")
             command: list[str | Path] = [self._folder.python, "-u", "-m", "labkeeper._dev.describe", copy / "code", result, request]

@@ -18,6 +18,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from .._dev import handover
+from .._dev.folder import Device
 from .._time import seconds
 from . import _address, _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
 from ._code import Code, check_settings, is_program
@@ -90,18 +91,20 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tag
         raise ConfigError(f"{name}: {error}; see `labkeeper site check`") from None
     if old.get("driver", "python") != "python":
         raise ConfigError(f"{args.device} has the driver {old['driver']}; choose another --device")
-    cls = code.load(args.class_name or old.get("class"))
-    segments = site.get("segments", {})
-    has_default = not segments or _site_file.SEGMENT_DEFAULT in segments
+    # A device that is new to the site keeps its options from `labkeeper dev`. Its link may have led to a simulator, so that is not kept.
+    from_dev = (not old and handover.remembered(args.original, args.device)) or Device(code.module)
+    cls = code.load(args.class_name or old.get("class") or from_dev.class_name)
+    segments, default_segment = site.get("segments", {}), from_dev.segment or _site_file.SEGMENT_DEFAULT
     device: _site_file.Keys = {
-        "segment": args.segment or old.get("segment") or (_site_file.SEGMENT_DEFAULT if has_default else None),
+        "segment": args.segment or old.get("segment") or (default_segment if not segments or default_segment in segments else None),
         "driver": "python",
         "code": code.title,
         "digest": code.digest(),
         "class": cls.__name__,
         "link": "none" if is_program(cls) else _address.normalize(args.link) if args.link else old.get("link"),
         "open_timeout": cls.open_timeout or old.get("open_timeout"),
-        "settings": old.get("settings", {}) | dict(args.set) or None,
+        "settings": old.get("settings", {}) | dict(args.set or from_dev.settings) or None,
+        "timeout": old.get("timeout") or from_dev.timeout,
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
@@ -120,6 +123,8 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tag
     )
     if needed := _address.missing_requirements([*code.dependencies, *_lock.requirements(_lock.read(code.folder))], device["link"]):
         notes.append(f"warning: the link needs {' and '.join(needed)}; add that to the driver's dependencies, as `driver deploy` does")
+    if from_dev.settings and not args.set:
+        notes.append(f"the settings are those of `labkeeper dev`: {json.dumps(from_dev.settings, ensure_ascii=False)}")
     project = code.title.rpartition(" ")[0]
     for other, keys in site.get("devices", {}).items():
         has_project = isinstance(keys, dict) and str(keys.get("code")).rpartition(" ")[0] == project
