@@ -163,7 +163,7 @@ def test_a_day_at_the_bench(terminal):
             terminal.expect("previous version keeps running:.*scaling.py.*ZeroDivisionError.*Ctrl-C")
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/value") == 1
-            assert re.search(r",7(\.0)?,good", terminal.run("history", "bench/lamp/reading", "--csv"))
+            assert ",7,,,,good" in terminal.run("history", "bench/lamp/reading", "--csv")
             terminal.save("scaling.py", "FACTOR = 2")
             good(lab, "bench/oven/value", lambda value: value == 2)
             terminal.save("oven.py", edited.replace('self.link.ask("OPEN")', "typo"))

@@ -113,7 +113,7 @@ def follow_the_tutorial(python, program, port, folder, env):
             plot = re.search(r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text())
             assert plot, output.read_text()
             assert plot[2] in page and b"<script" in http(int(plot[1]), "GET", plot[2])[1]
-            until(lambda: ",24,good" in run(program, "history", plot[3], "--csv", **options), "the plot's tag is recorded")
+            until(lambda: ",24,degC,,,good" in run(program, "history", plot[3], "--csv", **options), "the plot's tag is recorded")
             assert run(python, "-c", script, **options) == "bench/bath/temperature = 24 degC\n"
             (folder / "bath.py").write_text(f"{driver}\n{more_methods}")
             until(lambda: "circulating = " in output.read_text(), "the saved file is loaded")

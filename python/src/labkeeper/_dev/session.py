@@ -37,7 +37,7 @@ def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> N
     for note in loaded.notes:
         say(note)
     numbers = [name for name, keys in loaded.tags.items() if keys["type"] in ("f64", "i64") and keys.get("access") != "w"]
-    if with_plot and numbers:
+    if with_plot and numbers and loaded.link:
         traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:SHOWN_MAX])
         say(f"live plot: {web_ui(port)}/trends?of={traces}")
 

@@ -92,7 +92,8 @@ def _value(value: Any) -> str:
 
 
 def _dotted(path: list[str]) -> str:
-    return r"\s*\.\s*".join(f"[\"']?{re.escape(part)}[\"']?" for part in path)
+    """Returns a pattern for a table's name, with or without quotes."""
+    return r"\s*\.\s*".join("(?:" + "|".join(map(re.escape, (_key(part), f'"{part}"', f"'{part}'"))) + ")" for part in path)
 
 
 def add_segment(text: str, name: str) -> str:
