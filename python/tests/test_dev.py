@@ -152,7 +152,7 @@ def test_a_day_at_the_bench(terminal):
             terminal.expect("soak.py will be loaded after the run")
             os.killpg(dev.pid, signal.SIGINT)
             assert dev.wait() == 0
-            terminal.expect("bench/lamp/power has no safe value, and stays at 3")
+            terminal.expect("bench/lamp/power has no safe value; its last setpoint is 3")
         assert oven.twin.commands[3:] == ["POWER 40.0", "POWER 5.0", "POWER 0.0", "CLOSE"]
         assert lamp.twin.commands == ["OPEN", "POWER 3.0", "CLOSE"]
         assert find_port() is None
@@ -169,6 +169,13 @@ def test_a_day_at_the_bench(terminal):
             terminal.save("oven.py", edited.replace('self.link.ask("OPEN")', "typo"))
             terminal.expect(f'a driver has failed: NameError.*File "{terminal.folder}/oven.py", line 6, in open')
             assert "name your site with --endpoint" in terminal.run("driver", "deploy", "oven.py", status=2)
+            terminal.save("oven.py", edited.replace('self.link.ask(f"POWER {value}")', 'raise ValueError("jammed")'))
+            terminal.expect("bench/oven/value = 2")
+            dev.send_signal(signal.SIGHUP)
+            terminal.expect("stopping")
+            dev.send_signal(signal.SIGINT)
+            terminal.expect("bench/oven/power may NOT be at its safe value.*jammed")
+            assert dev.wait() == 1
         assert len(lamp.twin.commands) == 3
 
 

@@ -23,6 +23,7 @@ from .node import HTTP_OFFSET, choose_port, cli_at, web_ui
 from .report import say
 from .session import Session, change_devices
 
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _FLAGS = ("-h", "--help", "--leave-outputs")
 _EXAMPLES = """\
 examples:
@@ -101,9 +102,14 @@ def named_devices(groups: list[argparse.Namespace], listed: dict[str, Device]) -
     return named
 
 
-def _interrupt_once(number: int, _: object) -> None:
-    """A closed terminal can send its signal twice, which must not skip a step of the shutdown."""
-    signal.signal(number, signal.SIG_IGN)
+def _ignore_stop_signals() -> None:
+    """A second Ctrl-C, or a terminal that sends its signal twice, must not skip the safe values."""
+    for number in _STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+
+
+def _interrupt_once(*_: object) -> None:
+    _ignore_stop_signals()
     raise KeyboardInterrupt
 
 
@@ -151,10 +157,10 @@ def run(groups: list[argparse.Namespace]) -> bool:
         if not session:
             raise
         say("stopping")
-        return any(group.leave_outputs for group in groups) or session.bring_to_rest()
     finally:
-        if session:
-            session.stop()
+        _ignore_stop_signals()
+        is_at_rest = session is None or session.stop(leave_outputs=any(group.leave_outputs for group in groups))
+    return is_at_rest
 
 
 def _say_ready(port: int, other_site: str | None) -> None:
@@ -168,9 +174,8 @@ def _say_ready(port: int, other_site: str | None) -> None:
 def main() -> None:
     parser = _parser()
     groups = [parser.parse_args(words) for words in split_by_file(sys.argv[1:])]
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) != signal.SIG_IGN:  # `nohup` stays in effect.
+    for number in _STOP_SIGNALS:
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # `nohup` stays in effect.
             signal.signal(number, _interrupt_once)
     try:
         sys.exit(0 if run(groups) else 1)

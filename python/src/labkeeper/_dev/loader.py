@@ -57,6 +57,7 @@ class Loader:
 
     def __init__(self, folder: Folder, cli: _deploy.Cli) -> None:
         self._folder, self._cli, self._site_file = folder, cli, folder.path / "applied.toml"
+        self.has_enabled_a_driver = False
 
     def _fetch(self) -> tuple[str, str, dict[str, Any]]:
         """Returns the version and the text of the active configuration, and its devices."""
@@ -107,7 +108,7 @@ class Loader:
             notes.append(warning)
         (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")
         self._apply(version, text, f"load {device.path}")
-        (copy / "enabled").touch()
+        self._enable_copy(copy)
         path, is_changed = f"{keys['segment']}/{name}", active.get("digest") != copy.name
         return Loaded(path, described["class"], device.link or "", described["tags"], notes, is_changed)
 
@@ -126,8 +127,12 @@ class Loader:
         digest = self._fetch()[2].get(name, {}).get("digest")
         if not digest or not (self._folder.drivers / digest).exists():
             return False
-        (self._folder.drivers / digest / "enabled").touch()
+        self._enable_copy(self._folder.drivers / digest)
         return True
+
+    def _enable_copy(self, copy: Path) -> None:
+        self.has_enabled_a_driver = True
+        (copy / "enabled").touch()
 
     def _check_is_idle(self, name: str, active: dict[str, Any]) -> None:
         if _deploy.has_run_in_progress(self._cli, name, active):

@@ -125,7 +125,7 @@ class Node:
         self._process.terminate()
         try:
             self._process.wait(STOP_S)
-        except (subprocess.TimeoutExpired, KeyboardInterrupt):
+        except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
         self._reader.join(1)

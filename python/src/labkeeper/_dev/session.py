@@ -144,12 +144,13 @@ class Session:
                 with self._folder.editing():
                     self._reload(name, self._watches[name][0], is_first=False)
 
-    def bring_to_rest(self) -> bool:
+    def stop(self, *, leave_outputs: bool) -> bool:
+        """Returns whether the lab was brought to rest, if that was needed."""
+        has_control = self._node.is_running and self._loader.has_enabled_a_driver
         try:
-            return shutdown.bring_to_rest(self._lab, self._node.cli)
-        except (LabError, DeployFailed, KeyboardInterrupt) as error:
-            say(f"warning: the outputs may NOT be at their safe values: {str(error) or 'the shutdown was interrupted'}")
+            return leave_outputs or not has_control or shutdown.bring_to_rest(self._lab, self._node.cli)
+        except (LabError, DeployFailed) as error:
+            say(f"warning: the outputs may NOT be at their safe values: {error}")
             return False
-
-    def stop(self) -> None:
-        self._node.stop()
+        finally:
+            self._node.stop()

@@ -1,10 +1,11 @@
 """Brings the lab to rest before the node stops. No other node takes over, so nothing would supervise it afterwards.
 
-Ctrl-C ends the wait of the current step, and the next step follows.
+The caller ignores Ctrl-C. It is accepted only during a long wait, and then the next step follows.
 """
 
 from __future__ import annotations
 
+import signal
 import tomllib
 import uuid
 from collections.abc import Callable
@@ -30,7 +31,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
         if has_run_in_progress(cli, name, keys):
             program = f"{keys['segment']}/{name}"
             say(f"stopping the run of {program}; Ctrl-C skips its cleanup")
-            results.append(_attempt(f"{program} has not finished its cleanup", partial(_stop_run, lab, program)))
+            results.append(_attempt(f"{program} has not finished its cleanup", partial(_stop_run, lab, program), is_long=True))
     for tag, reading in lab.read_all("**").items():
         if "stop" in tags.get(tag, {}) or reading.ramp:
             results.append(_attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON)))
@@ -38,9 +39,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
     for tag, reading in lab.read_all("**").items():
         is_output = reading.access != "read" and devices[tag.split("/")[1]].get("link") != "none"
         if is_output and not tags[tag].keys() & {"safe", "action"} and reading.setpoint:
-            say(
-                f"{tag} has no safe value, and stays at {reading.setpoint.value if reading.value is None else reading.value} {reading.unit}"
-            )
+            say(f"{tag} has no safe value; its last setpoint is {reading.setpoint.value} {reading.unit}")
     return all(results)
 
 
@@ -61,15 +60,19 @@ def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
     for tag in filter(results.get, tags):
         if "ramp" in tags[tag]:
             say(f"{tag} is ramping to its safe value; Ctrl-C ends the wait")
-        results[tag] = _attempt(failure.format(tag), partial(writes[tag], wait="written"))
+        results[tag] = _attempt(failure.format(tag), partial(writes[tag], wait="written"), is_long="ramp" in tags[tag])
         if results[tag]:
             say(f"{tag} was set to its safe value {tags[tag]['safe']}")
     return list(results.values())
 
 
-def _attempt(failure: str, step: Callable[[], object]) -> bool:
+def _attempt(failure: str, step: Callable[[], object], *, is_long: bool = False) -> bool:
     try:
-        step()
+        try:
+            signal.signal(signal.SIGINT, signal.default_int_handler if is_long else signal.SIG_IGN)
+            step()
+        finally:
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
     except (LabError, TimeoutError, KeyboardInterrupt) as error:
         say(f"warning: {failure}: {str(error) or 'the wait was interrupted'}")
         return False
