@@ -8,12 +8,17 @@ from labkeeper.program import Computed, Kept, own_tag, timer
 
 class Clerk(Computed):
     letters = Kept(0)
-    stamps = Kept(0, limits=(0, 10))
+    stamps = Kept(0, limits=(0, 10), safe=0)
 
     @action
     def file(self) -> int:
         self.letters += 1
         return self.letters
+
+    @action
+    def add_stamps(self, count: int) -> int:
+        self.stamps += count
+        return self.stamps
 
     @action(timeout="20s")
     def tell(self) -> str:

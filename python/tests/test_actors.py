@@ -43,6 +43,7 @@ def site(tmp_path_factory, project):
     text = site_with(code, counter="Counter", session="Session", left="Relay", right="Relay", clerk="Clerk")
     # The sender's device timeout is the default deadline of its commands.
     text = add_device(text, code, "sender", "Clerk", "none", timeout="3s")
+    text += '[interlocks.full]\nstage = "interlock"\nrequire = "hall/counter/number < 1000"\ntags = ["hall/clerk/stamps"]\n'
     with Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env) as site:
         with labkeeper.Lab(site.endpoints, timeout=30) as lab:
             for tag in ("counter/number", "session/user", "clerk/letters", "sender/letters"):
@@ -90,6 +91,16 @@ def test_action_that_does_not_return_changes_nothing(lab, how, error, text):
         lab.run("hall/clerk/fail", how)
     assert good(lab, "hall/clerk/letters", lambda letters: letters >= before) == before
     assert lab.run("hall/clerk/file").result == before + 1
+
+
+def test_interlock_refuses_an_assignment_and_its_safe_value_outlasts_the_trip(lab):
+    assert lab.run("hall/clerk/add_stamps", 3).result == 3
+    lab.set("hall/counter/number", 1000)
+    good(lab, "hall/clerk/stamps", lambda stamps: stamps == 0)
+    with pytest.raises(labkeeper.DeviceFailed, match="interlock full"):
+        lab.run("hall/clerk/add_stamps", 1)
+    lab.set("hall/counter/number", 0)
+    assert until(lambda: lab.run("hall/clerk/add_stamps", 1, check=False), "the interlock allows it").result == 1
 
 
 def test_cast_outlasts_its_senders_timeout_in_a_bounded_mailbox(lab):

@@ -38,7 +38,21 @@ from labkeeper.qt.feed import _feeds
 OVEN = ROOT / "python/examples/oven"
 MAGNET = "cryo/magnet-1/current_setpoint"
 # Users get the objects of these classes from calls, and do not construct them. The same holds for exceptions and dataclasses.
-RETURNED = {"Action", "Batch", "Control", "Device", "History", "Link", "Node", "Readings", "Simulation", "Subscription", "Tag", "Update"}
+RETURNED = {
+    "Action",
+    "Batch",
+    "Control",
+    "Device",
+    "History",
+    "Link",
+    "Node",
+    "Readings",
+    "Simulation",
+    "Subscription",
+    "Tag",
+    "Timer",
+    "Update",
+}
 RETURNED |= {"Recording", "RunData"}
 # One latching alarm for each method of `Alarm`, because each example changes the state of its alarm.
 ALARMS = ["acknowledge", "comment", "reset", "shelve", "unshelve"]
@@ -218,7 +232,7 @@ def assumed_names(name: str, source: str, fixture: Callable[[str], Any]) -> dict
 def bind_calls(scope: ast.AST, names: dict[str, Any]) -> None:
     """Binds each call of the package to its signature. This covers the functions that an example defines and does not call."""
     for node in ast.iter_child_nodes(scope):
-        bind_calls(node, names | {"self": object.__new__(names[node.name])} if is_driver(node, names) else names)
+        bind_calls(node, names | {"self": stand_in(names[node.name])} if is_driver(node, names) else names)
     if not isinstance(scope, ast.Call) or not re.fullmatch(r"\w+(\.\w+)*", path := ast.unparse(scope.func)):
         return
     first, *attributes = path.split(".")
@@ -229,6 +243,13 @@ def bind_calls(scope: ast.AST, names: dict[str, Any]) -> None:
         target = getattr(target, attribute)
     if callable(target) and public_api._is_in_package(target):
         inspect.signature(target).bind(*scope.args, **{keyword.arg: keyword.value for keyword in scope.keywords})
+
+
+def stand_in(cls: type) -> Any:
+    """Returns a driver that has not been opened, with a client whose calls can be looked up."""
+    driver: Any = object.__new__(cls)
+    driver.lab = object.__new__(labkeeper.Lab)
+    return driver
 
 
 def is_driver(node: ast.AST, names: dict[str, Any]) -> bool:
