@@ -62,7 +62,7 @@ def test_queue_pauses_after_a_failure_and_each_run_keeps_its_own_record(start, i
     site.cli("runs", "resume", TIDY)
     with pytest.raises(labkeeper.RunNotDone, match="'a while' is not a duration"):
         lab.wait_run(broken, 60)
-    with pytest.warns(labkeeper.QueuePausedWarning, match="run 2 has ended as failed"), pytest.raises(TimeoutError):
+    with pytest.warns(labkeeper.QueuePausedWarning, match="run 2 has failed"), pytest.raises(TimeoutError):
         lab.wait_run(last, 0.2)
     assert "system/run-queue/steps" in [alarm.name for alarm in lab.alarms()]
     lab.edit_run(last, {"off": 5})
@@ -103,7 +103,7 @@ def test_second_start_is_refused_and_a_stop_keeps_the_next_run_waiting(start, in
     assert (current.user, current.parameters["off"], good(lab, f"{TIDY}/run_record", bool)) == ("ann", 0, current.id)
     assert lab.wait_run(lab.stop_run(current), 60, check=False).state == "stopped"
     assert (lab.get_run(queued).state, levels(instrument)) == ("queued", [9, 0])
-    assert "the queue is paused: run 1 has ended as stopped" in site.cli("runs", "queue")
+    assert "the queue is paused: ann has stopped a run" in site.cli("runs", "queue")
     lab.resume_queue(TIDY)
     lab.wait_run(queued, 60)
     # The program has not yet reset its tag `running`, which must neither refuse nor stop the next run.

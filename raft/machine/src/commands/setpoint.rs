@@ -100,7 +100,7 @@ impl Machine {
         accepted: Value,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        self.note_repeated_start(&request, &accepted);
+        self.note_start_or_stop(&request, &accepted, &origin);
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
             let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);

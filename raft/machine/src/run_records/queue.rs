@@ -89,19 +89,19 @@ impl Machine {
             || self.runs.get(program).is_some_and(|run| run.end.is_none())
     }
 
-    /// Returns the program whose run a setpoint would start again, although the run has not ended or been stopped.
-    fn repeated_start(&self, tag: &TagPath, value: &Value) -> Option<(Name, &Setpoint)> {
-        if tag.tag() != "running" || *value != Value::Bool(true) || self.feature_level < FeatureLevel::Four {
+    /// If the tag is the `running` of a program whose run has neither ended nor been stopped, returns the program and the run's start.
+    fn start_of_tag(&self, tag: &TagPath) -> Option<(Name, &Setpoint)> {
+        if tag.tag() != "running" || self.feature_level < FeatureLevel::Four {
             return None;
         }
         let program = Name::new(tag.device()).ok().filter(|device| self.program_spec(device).is_ok())?;
-        let earlier = self.open_start(&program)?;
-        Some((program, earlier))
+        let start = self.open_start(&program)?;
+        Some((program, start))
     }
 
     /// Refuses `running = true` during a run, unless it repeats the start of that run. The caller would take that run's outcome for its own.
     pub(crate) fn check_repeated_start(&self, tag: &TagPath, value: &Value) -> Result<(), AdmissionError> {
-        let Some((program, earlier)) = self.repeated_start(tag, value) else { return Ok(()) };
+        let Some((program, earlier)) = self.start_of_tag(tag).filter(|_| *value == Value::Bool(true)) else { return Ok(()) };
         let Some(device) = self.site.devices.get(&program) else { return Ok(()) };
         let record = self.current_run(&program);
         let own_name = format!("program {}/{program}", device.segment);
@@ -117,12 +117,16 @@ impl Machine {
         Ok(())
     }
 
-    /// Notes that a setpoint, which is about to be committed, only repeats the start of the current run.
-    pub(crate) fn note_repeated_start(&mut self, request: &SetpointRequest, value: &Value) {
-        let Some((program, earlier)) = self.repeated_start(&request.tag, value) else { return };
+    /// Handles a setpoint of `running` during a run, just before it is committed. True repeats the start, and false stops the run.
+    pub(crate) fn note_start_or_stop(&mut self, request: &SetpointRequest, value: &Value, origin: &RequestOrigin) {
+        let Some((program, earlier)) = self.start_of_tag(&request.tag) else { return };
         let earlier = earlier.command_id;
-        if let Some(queue) = self.run_records.queues.get_mut(&program).filter(|queue| queue.last_start == Some(earlier)) {
-            queue.last_start = Some(request.id);
+        let Some(queue) = self.run_records.queues.get_mut(&program) else { return };
+        if *value == Value::Bool(true) {
+            queue.last_start = queue.last_start.map(|last| if last == earlier { request.id } else { last });
+        } else if queue.pause.is_none() && !queue.waiting.is_empty() {
+            // A user who stops a run does not expect the next one to begin, even if this one finishes before it sees the stop.
+            self.pause_queue(&program, msg!(queue_paused_by_stop, origin.actor), (&origin.actor, &origin.reason));
         }
     }
 
@@ -280,24 +284,24 @@ impl Machine {
         let state = state.unwrap_or(RunState::Failed);
         if self.record_of_journal(program).is_some() {
             self.end_current_run(program, state, end.message.as_str().into(), effects);
-        } else if state != RunState::Done && self.run_records.queues.get(program).is_some_and(|queue| !queue.waiting.is_empty()) {
+        } else if state == RunState::Failed && self.run_records.queues.get(program).is_some_and(|queue| !queue.waiting.is_empty()) {
             // This run began below feature level 4, and has no record.
-            self.pause_with_alarm(program, msg!(earlier_run_ended, state.as_str()), effects);
+            self.pause_with_alarm(program, msg!(earlier_run_failed), effects);
         }
         self.advance_queue(program, effects);
     }
 
-    /// Ends the current run. A failure pauses the queue. So does a stop, after which users do not expect the next run to begin.
+    /// Ends the current run. A failure pauses the queue.
     fn end_current_run(&mut self, program: &Name, state: RunState, message: Message, effects: &mut Vec<Effect>) {
         let Some(id) = self.current_run(program).map(|record| record.id) else { return };
         self.end_run(id, state, message, (SYSTEM_ACTOR, ""));
-        let cause = msg!(queue_paused_after_run, id, state.as_str());
-        match (state, self.run_records.queue_mut(program).waiting.is_empty()) {
-            (RunState::Failed, false) => self.pause_with_alarm(program, cause, effects),
-            (RunState::Failed, true) | (RunState::Stopped | RunState::Cancelled, false) => {
-                self.pause_queue(program, cause, (SYSTEM_ACTOR, ""))
-            }
-            _ => {}
+        if state != RunState::Failed {
+            return;
+        }
+        if self.run_records.queue_mut(program).waiting.is_empty() {
+            self.pause_queue(program, msg!(queue_paused_by_failure, id), (SYSTEM_ACTOR, ""));
+        } else {
+            self.pause_with_alarm(program, msg!(queue_paused_by_failure, id), effects);
         }
     }
 

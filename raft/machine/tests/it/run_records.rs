@@ -8,12 +8,12 @@ use labkeeper_machine::run_records::{
 };
 use labkeeper_machine::runs::{RunAppend, RunEnd};
 use labkeeper_machine::{
-    ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Recovery, RecoverySource, RequestOrigin,
-    SelectionRequest, SetpointRequest,
+    CommandReport, ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Recovery, RecoverySource,
+    RequestOrigin, SelectionRequest, SetpointRequest,
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::site::{Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType};
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, Name, Scope, TagPath, Timestamp, Value};
+use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Scope, SessionId, TagPath, Timestamp, Value};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -94,6 +94,7 @@ impl Lab {
         let mut lab = Self { machine: Machine::new(), now: Timestamp::from_millis(1_000_000), actor: "ann", caller: None };
         lab.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node: node() }).expect("initialized");
         lab.configure(site(|_| ()));
+        lab.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(0), terms: LeaseTerms::default() }).expect("a session");
         lab
     }
 
@@ -168,6 +169,15 @@ impl Lab {
     fn end(&mut self, state: &str) -> Result<(), ErrorCode> {
         let run = self.machine.program_run(&name("anneal")).map(|journal| journal.id.clone());
         self.append(run.unwrap_or_default(), Some(RunEnd { state: state.into(), ..RunEnd::default() }))
+    }
+
+    /// Reports that the latest `running` command has expired, as the owner does if the program's process is down.
+    fn expire_start(&mut self) -> Result<(), ErrorCode> {
+        let id = self.machine.setpoint(&path("running")).map_or(CommandId([0; 16]), |setpoint| setpoint.command_id);
+        let (epoch, state) = (self.machine.ownership("hall").epoch, CommandState::Expired);
+        let report =
+            CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
+        self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] })
     }
 
     fn states(&self) -> Vec<RunState> {
@@ -276,10 +286,7 @@ fn invalid_start_leaves_no_record() {
 fn failure_and_stop_pause_the_queue_and_only_a_failure_raises_the_alarm() {
     let mut lab = Lab::busy();
     lab.end("failed").expect("an end");
-    assert_eq!(
-        (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
-        (vec![Failed, Queued, Queued], "run 1 has ended as failed", true)
-    );
+    assert_eq!((lab.states(), lab.pause().as_str(), lab.has_queue_alarm()), (vec![Failed, Queued, Queued], "run 1 has failed", true));
     lab.run(RunOp::Start(request(4, false))).and_then(|()| lab.open()).and_then(|()| lab.end("done")).expect("a run outside the queue");
     assert_eq!(lab.states(), [Failed, Queued, Queued, Done]);
     lab.resume().and_then(|()| lab.open()).expect("run 2");
@@ -288,8 +295,19 @@ fn failure_and_stop_pause_the_queue_and_only_a_failure_raises_the_alarm() {
     lab.end("stopped").expect("an end");
     assert_eq!(
         (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
-        (vec![Failed, Stopped, Queued, Done], "run 2 has ended as stopped", false)
+        (vec![Failed, Stopped, Queued, Done], "ann has stopped a run", false)
     );
+}
+
+#[test]
+fn stop_pauses_the_queue_even_if_the_run_finishes_first_but_not_for_a_later_start() {
+    let mut lab = Lab::busy();
+    lab.set("running", Value::Bool(false)).and_then(|()| lab.end("done")).expect("a late stop");
+    assert_eq!(lab.states(), [Done, Queued, Queued]);
+    lab.run(RunOp::Stop { id: 3 }).and_then(|()| lab.resume()).and_then(|()| lab.open()).expect("run 2");
+    lab.run(RunOp::Stop { id: 2 }).and_then(|()| lab.run(RunOp::Start(request(4, true)))).expect("a replacement");
+    lab.end("stopped").expect("an end");
+    assert_eq!(lab.states(), [Done, Stopped, Cancelled, Starting]);
 }
 
 #[test]
@@ -298,8 +316,7 @@ fn start_that_is_stopped_or_never_delivered_cannot_begin_later() {
     lab.end("done").and_then(|()| lab.run(RunOp::Stop { id: 2 })).expect("a stop");
     assert_eq!(lab.append(CommandId([2; 16]).to_string(), None), Err(ErrorCode::StaleRunWriter));
     lab.resume().expect("run 3");
-    lab.now = lab.now.saturating_add(3 * MINUTE);
-    lab.apply(LogCommand::ExpireCommands).expect("an expiry");
+    lab.expire_start().expect("a report");
     assert_eq!((lab.states(), lab.has_queue_alarm(), lab.open()), (vec![Done, Cancelled, Failed], true, Err(ErrorCode::StaleRunWriter)));
 }
 
@@ -460,10 +477,7 @@ proptest! {
                 6 => lab.set("running", Value::Bool(number > 3)),
                 7 | 8 => lab.open(),
                 9 | 10 => lab.end(["done", "done", "failed", "stopped"][usize::from(number % 4)]),
-                _ => {
-                    lab.now = lab.now.saturating_add(3 * MINUTE);
-                    lab.apply(LogCommand::ExpireCommands)
-                }
+                _ => lab.expire_start(),
             };
             let (records, queue) = (lab.machine.run_records(), lab.queue());
             prop_assert!(reply.is_ok() || *records == before);

@@ -457,8 +457,9 @@ messages! {
     run_replaced() "the program has begun another run without ending this one; check its devices";
     run_program_removed() "its program was removed from the site or renamed";
     run_ended_by_restore() "the site was restored from an earlier state, so the outcome is not known; check its devices";
-    earlier_run_ended(state) "the previous run has ended as {state}";
-    queue_paused_after_run(id, state) "run {id} has ended as {state}";
+    earlier_run_failed() "the previous run has failed";
+    queue_paused_by_failure(id) "run {id} has failed";
+    queue_paused_by_stop(actor) "{actor} has stopped a run";
     queue_paused_by(actor) "paused by {actor}";
     queue_paused(cause) "the queue is paused: {cause}";
     queue_resumed() "the queue is resumed";
