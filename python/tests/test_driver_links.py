@@ -63,6 +63,10 @@ def start(stack, tmp_path, env, text):
     return site, stack.enter_context(labkeeper.Lab(site.endpoints, timeout=60))
 
 
+def wait_for_interlock(lab):
+    until(lambda: [interlock.state for interlock in lab.interlocks()] == ["healthy"], "the interlock has a verdict")
+
+
 def site_check(tmp_path, text):
     (tmp_path / "site.toml").write_text(text)
     result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True)
@@ -226,7 +230,7 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
     site, lab = start(stack, tmp_path, env, text)
     tags, pid = [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")], good(lab, "hall/b/pid")
     assert [good(lab, f"hall/{unit}/beat") for unit in "ab"] == ["a", "b"]
-    lab.set("hall/b/amps", 4, wait="verified")
+    wait_for_interlock(lab)
 
     def delay_response():
         line.late.add("aI?")
@@ -267,6 +271,8 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
     link = link_to(stack, line := Line(V=12), kind)
     text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field", "hall/m/sweep")
     _, lab = start(stack, tmp_path, env, text)
+    good(lab, "hall/m/volts")
+    wait_for_interlock(lab)
 
     def begin(value):
         line.writes.clear()

@@ -170,8 +170,15 @@ impl PythonDriver {
         self.python.link == PythonLink::Tcp || self.python.link.is_opened_by_runtime() || !self.class.lacks_open
     }
 
-    fn open_timeout(&self) -> Duration {
-        self.python.open_timeout.unwrap_or(OPEN_MAX + self.device.timeout)
+    async fn open(&mut self) -> Result<(), DriverError> {
+        let (timeout, started) = (self.python.open_timeout.unwrap_or(OPEN_MAX + self.device.timeout), Instant::now());
+        match self.request(OPEN, ToDriverKind::Open(true), timeout).await {
+            // The node's link refuses to wait beyond the deadline, which looks like a silent instrument.
+            Err(error) if self.port.is_some() && error.reason() == BadReason::Timeout && started.elapsed() >= timeout => {
+                Err(DriverError::timeout(format!("open() did not finish within {timeout:?}; increase `open_timeout` if it needs longer")))
+            }
+            response => response.map(drop),
+        }
     }
 
     /// Runs one step of a long setter. The process asks the write guard about its tag and value before the step and before each send.
@@ -407,7 +414,7 @@ impl Driver for PythonDriver {
         if self.python.link == PythonLink::Tcp && self.stream.is_none() {
             self.stream = Some(self.link.open().await?);
         }
-        self.request(OPEN, ToDriverKind::Open(true), self.open_timeout()).await.inspect_err(|_| self.close())?;
+        self.open().await.inspect_err(|_| self.close())?;
         (self.is_open, self.errors, self.running_action) = (true, 0, None);
         Ok(())
     }

@@ -59,6 +59,7 @@ class Transport(Link):
         self._connection: Any = None
         self._cleanup = contextlib.ExitStack()
         self._use_gpib(address.options.get("gpib"), timeout_ms)
+        self._load_library()
 
     def connect(self) -> None:
         self.disconnect()
@@ -150,6 +151,9 @@ class Transport(Link):
         attributes[2] &= ~termios.HUPCL
         termios.tcsetattr(descriptor, termios.TCSANOW, attributes)
 
+    def _load_library(self) -> None:
+        """This can take seconds, so it is part of the process's start, and does not count against the timeout of `open()`."""
+
     def _open(self) -> Any:
         raise NotImplementedError
 
@@ -180,15 +184,17 @@ class SocketTransport(Transport):
 
 
 class SerialTransport(Transport):
+    def _load_library(self) -> None:
+        self._serial = self._import("serial", "pyserial")
+
     def _open(self) -> Any:
-        serial = self._import("serial", "pyserial")
         self._lock_port(self._address.target)
         *line, flow = self._line_settings()
         timeout = self._timeout_ms / 1000
         # pyserial has no write timeout for RFC 2217.
         write_timeout = None if self._address.target.startswith("rfc2217:") else timeout
         flows = {"rtscts": flow == "rtscts", "xonxoff": flow == "xonxoff"}
-        port = serial.serial_for_url(self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows)
+        port = self._serial.serial_for_url(self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows)
         self._cleanup.callback(port.close)
         return port
 
@@ -213,16 +219,18 @@ class SerialTransport(Transport):
 class VisaTransport(Transport):
     """A socket and a serial port carry a stream. GPIB, USB, VXI-11 and HiSLIP carry messages, which wait in the instrument."""
 
-    def _open(self) -> Any:
-        pyvisa = self._import("pyvisa", "pyvisa and pyvisa-py")
-        target, constants = self._address.target, pyvisa.constants
+    def _load_library(self) -> None:
+        self._pyvisa = self._import("pyvisa", "pyvisa and pyvisa-py")
         try:
-            manager = pyvisa.ResourceManager(self._address.options.get("backend", ""))
+            self._manager = self._pyvisa.ResourceManager(self._address.options.get("backend", ""))
         except (ValueError, OSError) as error:
-            raise ConfigError(f"{target} needs a VISA library; add pyvisa-py to the driver's dependencies ({error})") from None
+            raise ConfigError(f"{self._address} needs a VISA library; add pyvisa-py to the driver's dependencies ({error})") from None
+
+    def _open(self) -> Any:
+        pyvisa, target, constants = self._pyvisa, self._address.target, self._pyvisa.constants
         if target.upper().startswith("ASRL"):
             self._lock_port(target[4:].partition("::")[0])
-        resource = manager.open_resource(target, open_timeout=self._timeout_ms)
+        resource = self._manager.open_resource(target, open_timeout=self._timeout_ms)
         self._cleanup.callback(resource.close)
         if not isinstance(resource, pyvisa.resources.MessageBasedResource):
             raise ConfigError(f"{target} is not a VISA address of an instrument; write it like GPIB0::24::INSTR")
