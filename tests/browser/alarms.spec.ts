@@ -71,7 +71,7 @@ test('only the displayed occurrence is acknowledged', async ({ lab }) => {
   await inject('raise', TOO_COLD);
   await expect.poll(() => stateOf(TOO_COLD)).toBe('unacknowledged');
   await lab.open(NODE, `alarms?of=${TOO_COLD}`);
-  const occurrenceNote = lab.page.getByText(/^Occurrence \d+, as you see it/);
+  const occurrenceNote = lab.page.getByText(/^Occurrence \d+\. If the alarm changes/);
   const occurrence = Number(/\d+/.exec((await occurrenceNote.textContent()) ?? '')?.[0]);
   await inject('clear', TOO_COLD);
   await expect(row(lab, TOO_COLD)).toContainText('normal since');

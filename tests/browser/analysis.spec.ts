@@ -47,7 +47,7 @@ test('a viewer gets the standard deviation of all samples, zooms a value axis, a
   await page.mouse.down();
   await page.mouse.move(x + width / 2, y + height / 2, { steps: 2 });
   await page.mouse.up();
-  const ends = async () => [Number(await axis.getAttribute('aria-valuemin')), Number(await axis.getAttribute('aria-valuemax'))];
+  const ends = async () => (await axis.getAttribute('aria-valuetext'))?.split(' to ').map(Number.parseFloat);
   await expect.poll(ends).toEqual([expect.closeTo(4, 1), expect.closeTo(5, 1)]);
   await expect(page).toHaveURL(/cold_head:[34][.\d]*\.\.[45]/);
   await page.keyboard.press('-');

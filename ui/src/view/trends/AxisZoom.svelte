@@ -5,7 +5,7 @@
   import { DRAG_PIXELS_MIN, wheelFactor } from './gesture';
   import type { Range } from './settings';
   import type { ValueAxis } from './value-axis';
-  import { rangeBetween, valueAt, zoomedRange } from './value-zoom';
+  import { rangeBetween, zoomedRange } from './value-zoom';
 
   interface Props {
     axis: ValueAxis;
@@ -68,9 +68,7 @@
   tabindex="0"
   aria-label="Range of {axis.curves.map(({ trace }) => trace.displayName).join(', ')}"
   aria-orientation="vertical"
-  aria-valuemin={axis.bottom}
-  aria-valuemax={axis.top}
-  aria-valuenow={valueAt(0.5, axis)}
+  aria-valuenow="50"
   aria-valuetext="{formatBound(axis.bottom)} to {formatBound(axis.top)} {axis.unit}"
   title="Drag along the axis to zoom it. Double-click to reset it."
   {onpointerdown}

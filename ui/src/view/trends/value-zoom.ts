@@ -9,7 +9,7 @@ const RESOLUTION = 1e-3;
 const RELATIVE_WIDTH_MIN = 1e-13;
 
 /** Returns the value at a position from 0 (bottom) to 1 (top). */
-export function valueAt(position: number, { bottom, top, isLog }: Axis): number {
+function valueAt(position: number, { bottom, top, isLog }: Axis): number {
   return isLog ? bottom * (top / bottom) ** position : bottom + position * (top - bottom);
 }
 
