@@ -61,7 +61,7 @@ fn site(actors: &[&str]) -> SiteSpec {
     };
     let actor =
         DeviceSpec { segment: name("hall"), driver: DriverKind::Python, python: Some(python), tags: tags.into(), ..DeviceSpec::default() };
-    let devices = actors.iter().map(|device| (name(device), actor.clone())).collect();
+    let devices = actors.iter().map(|device| (name(device), DeviceSpec { address: format!("python:{device}"), ..actor.clone() })).collect();
     SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), devices, ..SiteSpec::default() }
 }
 
