@@ -59,7 +59,7 @@ def sweep(lab, rows):
 def test_three_queued_runs_have_exactly_their_rows_when_the_owner_and_its_disk_are_lost_in_the_second(tmp_path):
     code, env = Code(ROOT / "python/tests/sweeps"), {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
     tool("install", code.folder, **env)
-    keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": "Sweep", "link": "own"}
+    keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": "Sweep", "link": "none"}
     text, _ = update_site(on_free_ports(HEAD + RACK), "sweep", keys | {"poll": "100ms", "timeout": "20s"}, tags(code.load("Sweep")))
     with Site(tmp_path, text, env=env) as site, labkeeper.connect(site.endpoints, timeout=60) as lab, ThreadPoolExecutor() as pool:
         site.wait_for_sessions()
@@ -178,13 +178,13 @@ def test_examples_of_the_guide_work(site, lab, tmp_path, monkeypatch):
 
 
 def test_run_of_several_pages_is_loaded_and_downloaded_whole(lab, tmp_path):
-    with lab.record_run("images") as run:
+    with lab.record_run("long texts") as run:
         for row in range(3):
-            run.record(row=row, **{f"c{row}": np.full(400_000, row, "f8")})
+            run.record(row=row, **{f"c{row}": str(row) * 3_000_000})
     assert [len(rows) for rows in lab.follow_run(run)] == [2, 1]
     data, table = lab.load_run(run), pq.read_table(lab.download_run(run, tmp_path / "a.parquet"))
     assert data["row"].tolist() == table["row"].to_pylist() == [0, 1, 2]
-    assert (data["c2"][0], data["c2"][2].sum(), table["c2"].null_count) == (None, 800_000, 2)
+    assert (data["c2"][0], data["c2"][2].count("2"), table["c2"].null_count) == (None, 3_000_000, 2)
 
 
 def test_repeated_append_changes_nothing_and_a_new_writer_excludes_the_old_one(lab):

@@ -140,8 +140,8 @@ class Recording(RecordingState):
             **values: Further values: readings, numbers, texts, arrays, or pairs of a value and its unit.
 
         Examples:
-            >>> with lab.record_run("IV curve") as run:
-            ...     run.record(bias=(0.5, "V"), current=lab.measure("furnace/psu-1/current"))
+            >>> with lab.record_run("sweep") as run:
+            ...     run.record(bias=(0.5, "V"), voltage=lab.measure("furnace/psu-1/voltage"))
         """
         if self._add(row, values):
             self.flush()
@@ -150,7 +150,7 @@ class Recording(RecordingState):
         """Waits until all rows so far are acknowledged.
 
         Examples:
-            >>> with lab.record_run("IV curve") as run:
+            >>> with lab.record_run("sweep") as run:
             ...     run.record(bias=0.5)
             ...     run.flush()
             ...     print(run.acknowledged)
@@ -163,7 +163,7 @@ class Recording(RecordingState):
         """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called again.
 
         Examples:
-            >>> run = lab.record_run("IV curve")
+            >>> run = lab.record_run("sweep")
             >>> run.record(bias=0.5)
             >>> run.close()
         """
@@ -195,8 +195,8 @@ class AsyncRecording(RecordingState):
         """Adds a row, which is sent in the background. It has the parameters of `labkeeper.Recording.record`.
 
         Examples:
-            >>> async with lab.record_run("IV curve") as run:
-            ...     await run.record(bias=(0.5, "V"), current=await lab.measure("furnace/psu-1/current"))
+            >>> async with lab.record_run("sweep") as run:
+            ...     await run.record(bias=(0.5, "V"), voltage=await lab.measure("furnace/psu-1/voltage"))
         """
         if self._add(row, values):
             await self.flush()
@@ -205,7 +205,7 @@ class AsyncRecording(RecordingState):
         """Waits until all rows so far are acknowledged.
 
         Examples:
-            >>> async with lab.record_run("IV curve") as run:
+            >>> async with lab.record_run("sweep") as run:
             ...     await run.record(bias=0.5)
             ...     await run.flush()
         """
@@ -216,7 +216,7 @@ class AsyncRecording(RecordingState):
         """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called again.
 
         Examples:
-            >>> async with lab.record_run("IV curve") as run:
+            >>> async with lab.record_run("sweep") as run:
             ...     await run.close()
         """
         self._note_ending(None)

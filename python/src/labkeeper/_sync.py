@@ -228,7 +228,7 @@ class Lab(Shell[_Connection]):
         Examples:
             >>> with lab.record_run("sample A7", {"points": 3}) as run:
             ...     for volts in range(3):
-            ...         run.record(bias=(volts, "V"), current=lab.measure("furnace/psu-1/current"))
+            ...         run.record(bias=(volts, "V"), voltage=lab.measure("furnace/psu-1/voltage"))
             >>> run.acknowledged
             3
         """

@@ -231,7 +231,7 @@ class Lab(Shell[_Connection]):
         Examples:
             >>> async with lab.record_run("sample A7", {"points": 3}) as run:
             ...     for volts in range(3):
-            ...         await run.record(bias=(volts, "V"), current=await lab.measure("furnace/psu-1/current"))
+            ...         await run.record(bias=(volts, "V"), voltage=await lab.measure("furnace/psu-1/voltage"))
             >>> run.acknowledged
             3
         """
