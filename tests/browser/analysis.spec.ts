@@ -13,7 +13,7 @@ test.use(siteWithUsers());
 
 const [NODE = ''] = nodeUrls();
 const [COLD_HEAD, SHIELD] = ['cryo/cryostat-1/cold_head', 'cryo/cryostat-1/shield'];
-const FURNACE = 'furnace/furnace-1/temperature_setpoint';
+const TURBO = 'vacuum/stand-1/turbo_speed';
 const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000];
 /** The start of an imported hour. */
 const START = (Math.floor(Date.now() / HOUR_MS) - 5) * HOUR_MS;
@@ -119,7 +119,7 @@ test('the logbook filters by day, and shows each restore as one entry with the r
   const earlier = Date.now() - 3 * DAY_MS;
   await post('logbook/add', { content: { text: 'an old note', atUnixMs: earlier } });
   for (const offset of [0, 1]) {
-    const rows = [WRITABLE_TAG, FURNACE].map((tag) => ({ tag, value: { number: 21 + offset } }));
+    const rows = [WRITABLE_TAG, TURBO].map((tag) => ({ tag, value: { number: 21 + offset } }));
     await post('presets/save', { name: 'night', preset: { rows } });
     await labkeeper('preset', 'restore', 'night', '--yes', '--reason', '<b>evening</b>');
   }
@@ -130,7 +130,7 @@ test('the logbook filters by day, and shows each restore as one entry with the r
   await expect(entries).toContainText([/Restore.*preset night: <b>evening<\/b>\s+2 setpoints/s, /Restore.*2 setpoints/s, 'an old note']);
   await expect(entries).toHaveCount(3);
   await entries.first().getByText('2 setpoints').click();
-  await expect(entries.first().getByText(FURNACE)).toBeVisible();
+  await expect(entries.first().getByText(TURBO)).toBeVisible();
   expect(await violations(lab)).toEqual([]);
 
   const day = (ms: number) => iso(ms).slice(0, 10);
@@ -146,5 +146,5 @@ test('the logbook filters by day, and shows each restore as one entry with the r
   await button(lab, 'Log out').click();
   await logIn(lab, 'olga', 'logbook?tab=command');
   await expect(entries).toContainText([/1 setpoint\b/, /1 setpoint\b/]);
-  await expect(page.getByRole('main')).not.toContainText(FURNACE);
+  await expect(page.getByRole('main')).not.toContainText(TURBO);
 });
