@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -43,7 +44,7 @@ def recorder():
 
 @contextlib.contextmanager
 def running(*command, **more):
-    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **more) as process:
+    with subprocess.Popen([shutil.which("setpriv"), "--pdeathsig", "KILL", *map(str, command)], **more) as process:
         try:
             yield process
         finally:
