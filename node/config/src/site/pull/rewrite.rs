@@ -54,21 +54,21 @@ fn in_file_numbering(site: &SiteSpec, file: &DocumentMut) -> DocumentMut {
         let device = file.get("devices").and_then(|devices| devices.get(name.as_str()));
         let base = device.and_then(|device| device.get("base").or_else(|| profile(file, device)?.get("base"))?.as_integer());
         if let Some(base) = base.and_then(|base| u16::try_from(base).ok()) {
-            add_base(&mut written["devices"][name.as_str()]["tags"], base);
+            subtract_base(&mut written["devices"][name.as_str()]["tags"], base);
         }
     }
     written
 }
 
-fn add_base(table: &mut Item, base: u16) {
+fn subtract_base(table: &mut Item, base: u16) {
     for (key, item) in table.as_table_like_mut().into_iter().flat_map(TableLike::iter_mut) {
         let Some(text) = item.as_str().filter(|_| key.get() == "register") else {
-            add_base(item, base);
+            subtract_base(item, base);
             continue;
         };
         let (register, bits) = text.split_at(text.find('.').unwrap_or(text.len()));
-        if let Some(register) = Register::parse(register) {
-            *item = toml_edit::value(format!("{}:{}{bits}", register.table.as_str(), u32::from(register.address) + u32::from(base)));
+        if let Some(Register { table, address }) = Register::parse(register).filter(|register| register.address >= base) {
+            *item = toml_edit::value(format!("{}:{}{bits}", table.as_str(), address - base));
         }
     }
 }

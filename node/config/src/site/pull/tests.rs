@@ -27,7 +27,7 @@ address = "gauge:502"
 segment = "hall"
 driver = "modbus-tcp"
 address = "oven:502"
-base = 1   # as in the manual
+base = 1   # the first module
 
 # The inner sensor.
 [devices.oven.tags.t]
@@ -95,7 +95,7 @@ fn file_keeps_its_own_changes() {
 
 #[test]
 fn new_tag_counts_from_the_base_of_its_device() {
-    assert!(pulled(FILE, &[EDITS[5]]).contains("register = \"holding:10\""));
+    assert!(pulled(FILE, &[EDITS[5]]).contains("register = \"holding:8\""));
 }
 
 #[test]
