@@ -1,4 +1,4 @@
-// Bundles the web UI as one script. It has no lazy chunks, because a chunk cannot be loaded from a dead node.
+// Bundles the web UI as two scripts: the pages, and the editors that `view/parts/editor-loader.svelte.ts` loads after the first values.
 import { svelte } from '@sveltejs/vite-plugin-svelte';
 import { defineConfig } from 'vitest/config';
 
@@ -16,7 +16,8 @@ export default defineConfig({
     chunkSizeWarningLimit: Infinity,
     // These notices must be shipped with the binary.
     license: { fileName: 'licenses.txt' },
-    rolldownOptions: { output: { codeSplitting: false } },
+    // One style sheet, so that the editors' script is all that has to be loaded later.
+    cssCodeSplit: false,
   },
   server: { proxy: { '/api': { target: MOCK, ws: true } } },
   // Tests mount components, so they need Svelte's browser build.

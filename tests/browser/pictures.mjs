@@ -197,6 +197,28 @@ async function showAlarm(lab) {
   await lab.picture('logbook', 'logbook', 660, (page) => page.getByText('Leak test').first().waitFor());
 }
 
+/** Edits the demo's configuration, so it comes last. */
+async function showEditing(lab) {
+  await lab.picture('edit-alarm', `configure?tab=alarm&of=${ALARM}`, 720, async (page) => {
+    await page.getByLabel(/^High/).fill('28');
+    await button(page, 'Review').click();
+    await page.getByLabel('Reason').fill('warmer water in summer');
+  });
+  const { site, version } = await (await fetch(`${lab.address}/api/v1/site`)).json();
+  await lab.picture('add-device', 'configure?tab=device', 720, async (page) => {
+    await page.getByLabel('Name', { exact: true }).fill('chiller-3');
+    await page.getByLabel('Address').fill(site.devices['chiller-1'].address);
+    await page.getByLabel('Registers').fill('input:0..7');
+    await button(page, 'Probe').click();
+    await page.getByRole('checkbox', { name: 'input:0' }).check();
+    await page.getByLabel('Tag name').fill('outlet_temperature');
+    await page.getByLabel('Unit', { exact: true }).fill('degC');
+  });
+  const edits = [{ path: ['devices', 'chiller-1', 'tags', 'outlet_temperature', 'alarms', 'warm', 'hi'], json: '28' }];
+  await lab.post('site/edit', { actor: USER, reason: 'warmer water in summer', baseVersion: version, edits });
+  await lab.picture('versions', 'configure?tab=versions', 560, (page) => page.getByText('warmer water').waitFor());
+}
+
 const dir = await mkdtemp(join(tmpdir(), 'labkeeper-pictures-'));
 const browser = await chromium.launch(launchOptions);
 const demo = spawn(BINARY, ['demo', '--dir', dir, '--base-port', BASE_PORT], { stdio: ['ignore', 'ignore', 'pipe'] });
@@ -207,6 +229,7 @@ try {
   await showRuns(lab);
   await showFailover(lab);
   await showAlarm(lab);
+  await showEditing(lab);
 } finally {
   await browser.close();
   demo.kill();

@@ -8,6 +8,8 @@ export interface Bound {
   at: number;
   side: 'above' | 'below';
   priority: Priority;
+  /** Whether a plot's axis includes it, however far it is from the data. */
+  isAlwaysShown?: boolean;
 }
 
 export interface Scale {

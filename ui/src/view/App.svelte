@@ -12,6 +12,7 @@
   import NoticeStrip from './NoticeStrip.svelte';
   import ReplayDialog from './ReplayDialog.svelte';
   import { pageNamed, pagesFor } from './pages';
+  import { editorLoader } from './parts/editor-loader.svelte';
   import QueryResult from './parts/QueryResult.svelte';
   import Link from './parts/Link.svelte';
   import { canOperate } from './parts/phone';
@@ -62,6 +63,8 @@
     document.documentElement.dataset['theme'] = page.operator.theme;
   });
   $effect(() => (user ? page.clearUserData : undefined));
+  const hasValues = $derived(page.tags.loaded);
+  $effect(() => void (hasValues && page.isOperable && editorLoader.load()));
   const isKiosk = $derived(page.address.route.kiosk !== '');
   $effect(() => {
     const next = nextPage(pages, current, page.screens.start !== undefined);

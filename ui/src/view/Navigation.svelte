@@ -26,7 +26,7 @@
       presets: 'preset',
       logbook: 'logbook',
     },
-    System: { cluster: 'cluster', supervision: 'tree', audit: 'audit', people: 'user' },
+    System: { configure: 'edit', cluster: 'cluster', supervision: 'tree', audit: 'audit', people: 'user' },
   };
   const groupOf = ({ name }: PageEntry) => Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';
 

@@ -8,6 +8,7 @@
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import EditLink from '../configure/EditLink.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Link from '../parts/Link.svelte';
   import ReplayLink from '../parts/ReplayLink.svelte';
@@ -99,6 +100,7 @@
           <Link {page} to={{ page: 'devices', subject: target.path }}>Go to {target.name}</Link>
         {/if}
         <Link {page} to={{ page: 'tags', subject: tag }}>Go to the tag</Link>
+        {#if page.config.alarmOf(alarm.alarm)}<EditLink {page} form="alarm" subject={alarm.alarm}>Change the alarm</EditLink>{/if}
       </p>
     </div>
   {/if}

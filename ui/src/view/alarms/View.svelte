@@ -13,6 +13,7 @@
   import { isAnnunciated } from '../../data/alarms';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
+  import Link from '../parts/Link.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Tabs from '../parts/Tabs.svelte';
   import Active from './Active.svelte';
@@ -56,6 +57,7 @@
 
 <div class="bar">
   <Tabs label="Which alarms" options={tabs} chosen={tab} onchoose={(tab) => page.address.go({ tab, subject: '', filter: '' })} />
+  {#if page.isOperable}<Link {page} to={{ page: 'configure' }}>All alarms and limits</Link>{/if}
   {#if page.isOperable}<SoundBar {page} />{/if}
 </div>
 {#if tab === 'history'}

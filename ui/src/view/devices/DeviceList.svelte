@@ -4,6 +4,7 @@
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import { GLYPHS } from '../../format/quality';
   import type { AppState } from '../../state/page.svelte';
+  import EditLink from '../configure/EditLink.svelte';
   import Filter from '../parts/Filter.svelte';
   import Link from '../parts/Link.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
@@ -90,6 +91,7 @@
 <section class="card" aria-label="Devices">
   <Filter {page} id="device-filter" placeholder="cryo chiller" onkeydown={onFilterKey}>
     <span class="quiet">{devices.length === all.length ? `${all.length} devices` : `${devices.length} of ${all.length} devices`}</span>
+    <EditLink {page} form="device" class="button">Add device</EditLink>
   </Filter>
   <Table label="Devices" {columns} rows={devices} idOf={({ path }) => path} {chosen} {onchoose} {onopen} bind:this={table}>
     {#snippet cells({ path, health, alarm, owner }, visibleColumns)}

@@ -6,6 +6,8 @@
   import { Access } from '../../gen/labkeeper/v1/site_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import EditLink from '../configure/EditLink.svelte';
+  import TagAlarms from '../configure/TagAlarms.svelte';
   import AddNote from '../logbook/AddNote.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import ArrayPlot from '../parts/ArrayPlot.svelte';
@@ -94,6 +96,7 @@
     <span class="quiet">{config?.description}</span>
   </div>
   <span class="links">
+    <EditLink {page} form="device" subject={name} class="button ghost">Configure</EditLink>
     <Link {page} to={{ page: 'logbook', subject: path }} class="button ghost">Logbook</Link>
     <Link {page} to={{ page: 'audit', filter: `/${name}` }} class="button ghost">Audit log</Link>
     <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }} class="button ghost">Supervision</Link>
@@ -134,6 +137,7 @@
           >
             {#snippet side()}<AddToScreen {page} tag={shownTag} />{/snippet}
             {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend {page} tag={shownTag} />{/if}
+            <TagAlarms {page} tag={shownTag} />
           </Panel>
         </div>
       {/if}

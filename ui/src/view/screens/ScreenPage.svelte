@@ -15,7 +15,7 @@
   import SetpointPanel from '../setpoint/SetpointPanel.svelte';
   import CardView from './CardView.svelte';
   import { storedDraft } from './editor/draft.svelte';
-  import Editor from './editor/Editor.svelte';
+  import Editors from '../parts/Editors.svelte';
   import Grid from './Grid.svelte';
   import ScreenPeriod from './ScreenPeriod.svelte';
 
@@ -53,7 +53,7 @@
 </script>
 
 {#if tab === 'edit' && page.isOperable && (stored || storedDraft(page, name))}
-  <Editor {page} {name} />
+  <Editors {page}>{#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}</Editors>
 {:else if revision === 0n}
   <Empty icon="screen" title="There is no screen named “{name}”">
     {#if hasDraft}<button onclick={edit}>Open my unsaved draft</button>{/if}

@@ -11,9 +11,9 @@
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import { ROTATE_MS } from '../kiosk';
+  import Editors from '../parts/Editors.svelte';
   import Empty from '../parts/Empty.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
-  import Editor from './editor/Editor.svelte';
   import ScreenList from './ScreenList.svelte';
   import ScreenPage from './ScreenPage.svelte';
 
@@ -43,7 +43,7 @@
       {#if name}
         {#key name}<ScreenPage {page} {name} />{/key}
       {:else if route.tab === 'new' && page.isOperable}
-        <Editor {page} name="" />
+        <Editors {page}>{#snippet children({ ScreenEditor })}<ScreenEditor {page} name="" />{/snippet}</Editors>
       {:else}
         <ScreenList {page} />
       {/if}

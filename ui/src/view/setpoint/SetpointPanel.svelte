@@ -14,6 +14,7 @@
   import { LiveTag } from '../parts/live.svelte';
   import Path from '../parts/Path.svelte';
   import Trend from '../parts/Trend.svelte';
+  import TagAlarms from '../configure/TagAlarms.svelte';
   import AddToScreen from '../screens/AddToScreen.svelte';
 
   interface Props {
@@ -105,15 +106,12 @@
     {#snippet below()}
       {#if reading?.why && shown?.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
       {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend {page} {tag} />{/if}
-      {#if reading}<div><AddToScreen {page} {tag} /></div>{/if}
+      {#if reading}<TagAlarms {page} {tag}><AddToScreen {page} {tag} /></TagAlarms>{/if}
     {/snippet}
   </Operate>
 </div>
 
 <style>
-  div:empty {
-    display: none;
-  }
   .expression {
     display: block;
     margin-top: 4px;

@@ -69,7 +69,10 @@ function valueAxisOf(own: readonly PlottedTrace[], lane: readonly PlottedTrace[]
   // A fixed end also counts as data, so that the automatic end stays on the correct side of it.
   const [low, high] = [range.min ?? Math.min(extent[0], range.max ?? Infinity), range.max ?? Math.max(extent[1], range.min ?? -Infinity)];
   const codes = [...(labels?.keys() ?? [])];
-  const automatic = labels ? { bottom: Math.min(...codes), top: Math.max(...codes) } : axisOf([low, high], bounds, isLog);
+  const needed = bounds?.flatMap(({ at, isAlwaysShown }) => (isAlwaysShown && (at > 0 || !isLog) ? [at] : [])) ?? [];
+  const automatic = labels
+    ? { bottom: Math.min(...codes), top: Math.max(...codes) }
+    : axisOf([Math.min(low, ...needed), Math.max(high, ...needed)], bounds, isLog);
   let [bottom, top] = [range.min ?? automatic.bottom, range.max ?? automatic.top];
   if (bottom >= top && range.max === undefined) top = isLog ? bottom * 10 : bottom + (Math.abs(bottom) || 1);
   else if (bottom >= top) bottom = isLog ? top / 10 : top - (Math.abs(top) || 1);

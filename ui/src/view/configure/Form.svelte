@@ -1,0 +1,210 @@
+<!-- The frame of every form: its fields, the review of the plan, and the result. Enter never saves. -->
+<script lang="ts">
+  import { type Snippet, tick } from 'svelte';
+  import { formatUnit } from '../../format/number';
+  import Icon from '../parts/Icon.svelte';
+  import Link from '../parts/Link.svelte';
+  import type { Route } from '../route';
+  import ReasonFields from '../setpoint/ReasonFields.svelte';
+  import type { Proposal, SiteChange } from './change.svelte';
+  import Changes from './Changes.svelte';
+  import type { Editing } from './context';
+  import { labelOf } from './schema';
+
+  interface Props {
+    editing: Editing;
+    change: SiteChange;
+    title: string;
+    subtitle?: string;
+    /** Returns the change that the form describes. */
+    propose: () => Proposal;
+    /** The path of the item, if the form can remove it. */
+    removable?: readonly string[] | undefined;
+    /** Where Cancel leads. */
+    back: Partial<Route>;
+    /** The link that is offered after the save. */
+    next: { text: string; to: Partial<Route> };
+    children?: Snippet;
+    /** Live data, which is shown beside the fields. */
+    aside?: Snippet | undefined;
+  }
+  let { editing, change, title, subtitle = '', propose, removable, back, next, children, aside }: Props = $props();
+
+  const { page, denial } = $derived(editing);
+  const { phase, plan } = $derived(change);
+  let form = $state<HTMLElement>();
+  let footer = $state<HTMLElement>();
+  let reasonFields = $state<ReasonFields>();
+  let reason = $state('');
+  let isRemoval = $state(false);
+
+  async function review() {
+    const invalid = form?.querySelector<HTMLElement>('[data-problem]');
+    if (!invalid) return reviewProposal(propose(), false);
+    [change.error, change.problems] = [invalid.dataset['problem'] ?? '', []];
+    invalid.closest('details')?.setAttribute('open', '');
+    invalid.focus();
+  }
+
+  async function reviewProposal(proposal: Proposal, removes: boolean) {
+    isRemoval = removes;
+    await change.review(proposal);
+    await showFooter();
+  }
+
+  async function apply() {
+    reasonFields?.saveName();
+    await change.apply(page.operator.actor, reason.trim());
+    await showFooter();
+  }
+
+  /** The button that had the focus is gone, so the focus moves to the step that has replaced it. */
+  async function showFooter() {
+    await tick();
+    (footer?.querySelector('input') ?? footer)?.focus();
+    footer?.scrollIntoView({ block: 'nearest' });
+  }
+</script>
+
+<div class="form" class:split={aside} bind:this={form}>
+  <header>
+    <h2 class="page-title">{title}</h2>
+    {#if subtitle}<p class="quiet">{subtitle}</p>{/if}
+  </header>
+  {#if children}
+    <fieldset class="card" aria-label={title} disabled={phase !== 'editing' || denial !== ''}>{@render children()}</fieldset>
+  {/if}
+  {#if aside}<fieldset class="card aside" aria-label="Live data" disabled={phase !== 'editing'}>{@render aside()}</fieldset>{/if}
+
+  <section class:card={phase !== 'editing' && phase !== 'planning'} aria-label="Review" tabindex="-1" bind:this={footer}>
+    {#if phase === 'saved'}
+      <h3 role="status"><Icon name="check" /> Saved as version {change.savedVersion}</h3>
+    {:else if phase === 'reviewing' || phase === 'saving'}
+      <h3>Apply to the site?</h3>
+    {/if}
+    {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes lines={plan.changes} />{/if}
+    {#if phase === 'reviewing' || phase === 'saving'}
+      {#each plan?.formulas ?? [] as { tag, value, unit, note } (tag)}
+        <p class="quiet">{tag} {value ? `would now be ${value} ${formatUnit(unit)}` : 'has no value yet'}{note && ` (${note})`}</p>
+      {/each}
+      {#each plan?.interruptions ?? [] as { device, description } (device)}
+        <p class="warning"><Icon name="warning" /><span>Interrupts {device}: {description}.</span></p>
+      {/each}
+    {/if}
+    {#if phase !== 'saved'}
+      <div class="problems" role="alert">
+        {#each change.problems as { isError, path, what, remedy }, i (i)}
+          <p class={isError ? 'error-text' : 'warning'} title={path.join('.')}>
+            <Icon name="warning" /><span><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</span>
+          </p>
+        {/each}
+        {#if change.error}<p class="error-text"><Icon name="warning" /><span>{change.error}</span></p>{/if}
+      </div>
+    {/if}
+
+    {#if phase === 'saved'}
+      <div class="toolbar">
+        <Link {page} to={isRemoval ? back : next.to} class="button primary">{isRemoval ? 'Done' : next.text}</Link>
+        <Link {page} to={{ tab: 'versions', subject: String(change.savedVersion - 1n) }} class="button"><Icon name="undo" /> Undo</Link>
+      </div>
+    {:else if phase === 'reviewing' || phase === 'saving'}
+      <fieldset class="reason" disabled={phase === 'saving'}>
+        <ReasonFields {page} {reason} onreason={(text) => (reason = text)} bind:this={reasonFields} />
+      </fieldset>
+      <div class="toolbar">
+        <button class="primary" disabled={phase === 'saving'} onclick={apply}>{phase === 'saving' ? 'Saving …' : 'Apply'}</button>
+        <button disabled={phase === 'saving'} onclick={() => change.back()}>Back</button>
+      </div>
+    {:else}
+      {#if denial}<p class="quiet">{denial}</p>{/if}
+      <div class="toolbar">
+        <button class="primary" disabled={phase === 'planning' || denial !== ''} onclick={review}>Review</button>
+        <Link {page} to={back} class="button">Cancel</Link>
+        {#if phase === 'planning'}<span class="quiet">Checking …</span>{/if}
+        {#if removable && !denial}
+          <button
+            class="ghost push"
+            disabled={phase === 'planning'}
+            onclick={() => reviewProposal({ edits: [{ path: removable, value: undefined }] }, true)}
+          >
+            <Icon name="trash" /> Remove
+          </button>
+        {/if}
+      </div>
+    {/if}
+  </section>
+</div>
+
+<style>
+  .form {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    align-items: start;
+    gap: var(--gap);
+    max-width: 760px;
+  }
+  @media (min-width: 1100px) {
+    .split {
+      grid-template: auto auto 1fr / minmax(0, 520px) minmax(0, 1fr);
+      max-width: 1280px;
+    }
+    .split > * {
+      grid-column: 1;
+    }
+    .split > header {
+      grid-column: 1 / -1;
+    }
+    .split > .aside {
+      grid-area: 2 / 2 / 4;
+    }
+  }
+  header p {
+    overflow-wrap: anywhere;
+  }
+  fieldset,
+  section {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 10px;
+    min-width: 0;
+    margin: 0;
+    outline: none;
+  }
+  .card {
+    padding: 14px 16px;
+  }
+  section.card {
+    border-color: var(--ink2);
+  }
+  h3 {
+    display: flex;
+    align-items: center;
+    gap: 6px;
+    font-size: 15px;
+  }
+  .reason {
+    grid-template-columns: max-content minmax(0, 1fr);
+    align-items: center;
+    padding: 0;
+    border: 0;
+  }
+  .problems {
+    display: grid;
+    gap: 6px;
+  }
+  .problems:not(:has(p)) {
+    position: absolute;
+  }
+  .warning,
+  .error-text {
+    display: grid;
+    grid-template-columns: 22px minmax(0, 1fr);
+    overflow-wrap: anywhere;
+  }
+  :is(.warning, .error-text) > :global(svg) {
+    margin-top: 2px;
+  }
+  .warning > :global(svg) {
+    color: var(--p2);
+  }
+</style>

@@ -1,0 +1,153 @@
+<!-- Shows the live values of a device, and lets the user pick them as tags. -->
+<script lang="ts">
+  import { formatUnit } from '../../format/number';
+  import type { SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
+  import Check from '../parts/Check.svelte';
+  import Field from './Field.svelte';
+  import { describeReading, type Probe, type Source } from './probe.svelte';
+  import type { Table } from './schema';
+
+  interface Props {
+    probe: Probe;
+    device: Table;
+    /** The label of the query, an example, and an explanation. */
+    prompt: readonly [label: string, example: string, hint: string];
+    takenNames: readonly string[];
+    canProbe: boolean;
+  }
+  let { probe, device, prompt, takenNames, canProbe }: Props = $props();
+
+  /** The most rows that are rendered besides the picked ones. The user can narrow the query. */
+  const ROWS_MAX = 100;
+
+  const id = $props.id();
+  let query = $state('');
+  const shown = $derived(probe.sources.filter(({ pick }, index) => pick || index < ROWS_MAX));
+  const notes = $derived(probe.error ? [] : (probe.response?.notes ?? []));
+  const start = () => canProbe && probe.start(device, query);
+
+  /** Shows seven digits, which is all that an `f32` has. */
+  function format({ value, problem, json }: SuggestedTag, scale = 1): string {
+    const keys = JSON.parse(json) as Table;
+    const number = Number(value) * scale;
+    if (value === '' || Number.isNaN(number) || String(keys['type']).startsWith('string')) return value || (problem && 'no value');
+    if (Number.isInteger(number) && Math.abs(number) < 1e10) return String(number);
+    return Math.abs(number) < 1e-3 || Math.abs(number) >= 1e7 ? number.toExponential(3) : String(Number(number.toPrecision(7)));
+  }
+
+  /** The factor between the suggestion's value and that of the picked tag. */
+  function factorOf({ pick, chosen }: Source): number {
+    return pick ? Number(pick.keys['scale'] ?? 1) / Number((JSON.parse(chosen) as Table)['scale'] ?? 1) : 1;
+  }
+</script>
+
+<div class="query">
+  <label for={id}><b>{prompt[0]}</b></label>
+  <input {id} bind:value={query} placeholder={prompt[1]} autocomplete="off" spellcheck="false" />
+  <button class:primary={probe.sources.length === 0} disabled={!canProbe} onclick={start}>Probe</button>
+  <p class="quiet small">{prompt[2]}</p>
+</div>
+<div role="status">
+  {#if probe.error}<p class="error-text">{probe.error}</p>
+  {:else if probe.response && probe.sources.some(({ isFresh }) => isFresh)}
+    <p class="quiet">
+      {probe.isRunning ? 'Live values' : 'Values'} from {probe.response.node}. Tick the ones to add.
+      {#if probe.response.configuredAs}The site already controls this address as {probe.response.configuredAs}.{/if}
+    </p>
+  {:else if probe.isRunning}<p class="quiet">Waiting for values …</p>{/if}
+</div>
+{#each notes as note, i (i)}<p class="quiet small note">{note}</p>{/each}
+{#if shown.length > 0}
+  <ul aria-label="Values of the device">
+    {#each shown as source (source.name)}
+      {@const reading = source.readings.find(({ json }) => json === source.chosen)}
+      <li aria-label={source.name} class:picked={source.pick}>
+        <Check text={source.name} checked={source.pick !== undefined} onchange={() => probe.toggle(source, takenNames)} />
+        {#if source.readings.length > 1}
+          <select aria-label="Read {source.name} as" bind:value={source.chosen}>
+            {#each source.readings as option (option.json)}
+              <option value={option.json}>{describeReading(option)}{option === reading ? '' : `: ${format(option)}`}</option>
+            {/each}
+          </select>
+        {:else}<span class="quiet">{reading && describeReading(reading)}</span>{/if}
+        <span class="reading" class:quiet={!source.isFresh || reading?.problem} title={reading?.problem}>
+          {reading ? format(reading, factorOf(source)) : 'no value'}
+          {formatUnit(String(source.pick?.keys['unit'] ?? ''))}
+          {#if !source.isFresh}(earlier){:else if reading?.value && reading.problem}(uncertain){/if}
+        </span>
+        {#if source.pick}
+          {@const pick = source.pick}
+          <div class="keys">
+            <Field
+              name="name"
+              label="Tag name"
+              schema={{ type: 'string' }}
+              value={pick.name || undefined}
+              onchange={(name) => (pick.name = String(name ?? ''))}
+              isRequired
+            />
+            <Field name="unit" schema={{ type: 'string' }} value={pick.keys['unit']} onchange={(unit) => (pick.keys['unit'] = unit)} />
+            <Field
+              name="scale"
+              schema={{ type: 'number', default: 1 }}
+              value={pick.keys['scale']}
+              onchange={(scale) => (pick.keys['scale'] = scale)}
+            />
+          </div>
+        {/if}
+      </li>
+    {/each}
+  </ul>
+  {#if probe.sources.length > shown.length}<p class="quiet">{probe.sources.length - shown.length} more. Narrow the query.</p>{/if}
+{/if}
+
+<style>
+  .query {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr) auto;
+    gap: 2px 8px;
+  }
+  .query > :is(label, p) {
+    grid-column: 1 / -1;
+  }
+  .note,
+  .error-text,
+  li {
+    overflow-wrap: anywhere;
+  }
+  .error-text {
+    white-space: pre-line;
+  }
+  [role='status']:not(:has(p)) {
+    position: absolute;
+  }
+  li {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr) minmax(0, 190px) minmax(0, 1fr);
+    align-items: center;
+    gap: 4px 12px;
+    padding: 4px 8px;
+    border-top: 1px solid var(--line);
+  }
+  .picked {
+    background: var(--bg);
+  }
+  .reading {
+    font-weight: 600;
+    text-align: right;
+  }
+  .keys {
+    grid-column: 1 / -1;
+    display: grid;
+    grid-template-columns: minmax(0, 2fr) minmax(0, 1fr) minmax(0, 1fr);
+    gap: 8px;
+    padding-bottom: 4px;
+  }
+  @media (max-width: 699px) {
+    li {
+      grid-template-columns: minmax(0, 1.2fr) minmax(0, 0.8fr) minmax(0, 1fr);
+      gap: 4px 6px;
+      padding-inline: 0;
+    }
+  }
+</style>

@@ -1,0 +1,107 @@
+// Probes a device repeatedly, and keeps the tags that the user picks from its values.
+
+import { describeError } from '../../api/client';
+import type { SiteEditApi } from '../../api/site-edit';
+import type { ExploreDeviceResponse, SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
+import type { Timer } from '../../state/query.svelte';
+import { freeName, type Table } from './schema';
+
+/** The pause between two probes, in ms. */
+const EVERY_MS = 1_000;
+/** The keys of a suggestion that concern writing. A picked tag is read-only until the user changes that in its own form. */
+const WRITE_KEYS = ['access', 'action', 'limits', 'verify', 'stop', 'done', 'x'];
+
+/** One register, query, topic or variable. */
+export interface Source {
+  name: string;
+  /** The ways to read it. */
+  readings: SuggestedTag[];
+  /** The table of the chosen way, as JSON. */
+  chosen: string;
+  /** Whether the last probe has returned it. */
+  isFresh: boolean;
+  /** Set if the user has picked it. */
+  pick?: { name: string; keys: Table } | undefined;
+}
+
+const keysOf = (json: string) => JSON.parse(json) as Table;
+
+/** Describes a way to read a source, such as "f32, words swapped". */
+export function describeReading({ json }: SuggestedTag): string {
+  const keys = keysOf(json);
+  const swapped = [keys['word_order'] && 'words', keys['byte_order'] && 'bytes'].filter(Boolean).join(' and ');
+  return `${keys['type']}${swapped && `, ${swapped} swapped`}`;
+}
+
+/** Prefers a float of an everyday size in the standard order. Other data rarely looks like one. */
+function likeliest(readings: readonly SuggestedTag[]): string {
+  const isEveryday = (number: number) => Math.abs(number) >= 1e-3 && Math.abs(number) < 1e6;
+  return (readings.find((it) => describeReading(it) === 'f32' && isEveryday(Number(it.value))) ?? readings[0])?.json ?? '';
+}
+
+export class Probe {
+  sources = $state<Source[]>([]);
+  response = $state.raw<ExploreDeviceResponse>();
+  error = $state('');
+  /** Whether a request is under way or will be repeated. */
+  isRunning = $state(false);
+  private generation = 0;
+
+  constructor(
+    private readonly api: Pick<SiteEditApi, 'explore'>,
+    private readonly timer: Pick<Timer, 'after'>,
+  ) {}
+
+  /** The tables of the picked tags, by name. */
+  get picked(): [string, Table][] {
+    return this.sources.flatMap(({ pick, chosen }) => {
+      const suggested = Object.entries(keysOf(chosen)).filter(([key]) => !WRITE_KEYS.includes(key));
+      return pick ? [[pick.name, { ...Object.fromEntries(suggested), ...pick.keys }]] : [];
+    });
+  }
+
+  toggle(source: Source, takenNames: readonly string[]): void {
+    const name = freeName(source.name, [...takenNames, ...this.picked.map(([name]) => name)]);
+    const { unit, scale } = keysOf(source.chosen);
+    source.pick = source.pick ? undefined : { name, keys: { unit, scale } };
+  }
+
+  /** Probes once, and goes on if the query cannot change the device. It ends at the first failure. */
+  async start(device: Table, query: string): Promise<void> {
+    this.stop();
+    const { generation } = this;
+    [this.sources, this.error, this.isRunning] = [this.sources.filter(({ pick }) => pick), '', true];
+    try {
+      for (;;) {
+        const response = await this.api.explore(JSON.stringify(device), query);
+        if (generation !== this.generation) return;
+        this.receive(response);
+        this.isRunning = response.repeatable;
+        if (!this.isRunning) return;
+        await new Promise<void>((resolve) => this.timer.after(EVERY_MS, resolve));
+        if (generation !== this.generation) return;
+      }
+    } catch (failure) {
+      if (generation !== this.generation) return;
+      this.stop();
+      this.error = describeError(failure).message;
+    }
+  }
+
+  stop = (): void => {
+    this.generation += 1;
+    this.isRunning = false;
+    for (const source of this.sources) source.isFresh = false;
+  };
+
+  private receive(response: ExploreDeviceResponse): void {
+    this.response = response;
+    const received = new Map<string, SuggestedTag[]>();
+    for (const tag of response.tags) received.set(tag.source, [...(received.get(tag.source) ?? []), tag]);
+    for (const source of this.sources) {
+      source.readings = received.get(source.name) ?? source.readings;
+      source.isFresh = received.delete(source.name);
+    }
+    for (const [name, readings] of received) this.sources.push({ name, readings, chosen: likeliest(readings), isFresh: true });
+  }
+}
