@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import type { Locator } from '@playwright/test';
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { cluster, getJson, post, restore, WRITABLE_TAG } from './nodes';
+import { cluster, getJson, post, restore, withSite, WRITABLE_TAG } from './nodes';
 import { addPythonDevices, killLeaderDuring, logIn, siteWithUsers } from './users';
 
 const MARKUP = '<img src=x onerror=alert(1)>';
@@ -113,7 +113,7 @@ test('a procedure starts once from its form although the leader dies, and its qu
   await makeLeader('lab-a');
   await killLeaderDuring(lab, 'runs/start', 'response');
   await button(dialog, 'Start sweep').click();
-  await expect(program.getByTestId('step')).toContainText('1h');
+  await expect(program.getByTestId('step')).toContainText('waiting until');
   await expect(page.getByRole('img', { name: /^current \(mA\).* against bias \(V\).*: 4 points$/ })).toBeVisible();
   await restore();
   expect(await recordsOf(MARKUP)).toMatchObject([{ id: '1', state: 'running', user: 'olga' }]);
@@ -122,6 +122,8 @@ test('a procedure starts once from its form although the leader dies, and its qu
   const queue = program.getByRole('list', { name: 'Queue' }).getByRole('listitem');
   for (const [Label, Top] of Object.entries({ unlucky: '13', warm: '24', spare: '20' })) {
     await button(program, 'Queue …').click();
+    // The defaults arrive once the procedure has moved back to its home node.
+    await expect(dialog.getByLabel('Points')).toHaveValue('3');
     await button(await reviewRun(lab, { Label, Top }), 'Queue sweep').click();
     await queue.getByText(Label).click();
   }
@@ -221,4 +223,20 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   await checkLayout(lab, 'run-overlay');
   await chosen.getByLabel('Vertical axis').selectOption('trace');
   await expect(chosen.getByRole('img', { name: /^trace \(0 to 25\) against index.*: 6 points$/ })).toBeVisible();
+});
+
+test('a procedure that needs a selection is selected in its confirmation', async ({ lab }) => {
+  await withSite(
+    (site) => Object.assign(site.devices['sweep']?.tags['running'] ?? {}, { selectMs: '60000' }),
+    async () => {
+      await logIn(lab, 'olga', 'runs?of=3');
+      await button(lab.page, 'Run again …').click();
+      await expect(lab.page.getByLabel('Top')).toHaveValue('25');
+      const dialog = await reviewRun(lab, { Label: 'selected', Dwell: 'off' });
+      await expect(button(dialog, 'Start sweep')).toBeDisabled();
+      await button(dialog, 'Select').click();
+      await button(dialog, 'Start sweep').click();
+      await expect.poll(() => recordsOf('selected')).toMatchObject([{ state: 'done' }]);
+    },
+  );
 });

@@ -65,7 +65,8 @@
           <p class="wrong">The run journal is full. Later steps are not shown, and a resumed run repeats their waits.</p>
         {/if}
         <ol aria-label="Steps">
-          {#each run.steps as step (step.number)}
+          <!-- A record shows its parameters itself. -->
+          {#each run.steps.filter(({ kind }) => !record || kind !== 'parameter') as step (step.number)}
             {@const startedMs = toMs(step.startedUnixNs)}
             <li>
               <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>

@@ -1,12 +1,12 @@
 <!-- A run in progress: its current step, its duration and Stop. -->
 <script lang="ts">
-  import { formatAge } from '../../format/time';
+  import { formatAge, formatMoment } from '../../format/time';
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import { Query } from '../../state/query.svelte';
   import Link from '../parts/Link.svelte';
   import { LiveTag } from '../parts/live.svelte';
-  import { pathOf, titleOfRun, toMs } from './runs';
-  import RunState from './RunState.svelte';
+  import { pathOf, REFRESH_MS, titleOfRun, toMs } from './runs';
   import StopRun from './StopRun.svelte';
 
   interface Props {
@@ -18,6 +18,9 @@
   }
   let { page, run, hasProgram = false, onchange }: Props = $props();
 
+  /** The number of the journal's last steps in which a sleep is looked for. Each thread can have one. */
+  const LAST_STEPS = 4;
+
   const path = $derived(run.program && pathOf(run));
   $effect(() => (path ? page.tags.subscribe([`${path}/step`, `${path}/running`]) : undefined));
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -25,10 +28,21 @@
   // svelte-ignore state_referenced_locally
   const running = new LiveTag(page, () => `${path}/running`);
 
+  // During a sleep, the tag `step` still names the step before it.
+  // svelte-ignore state_referenced_locally
+  const journal = new Query(() => page.client.getRun(path, LAST_STEPS), page.timer, REFRESH_MS);
+  $effect(() => (path ? journal.start() : undefined));
+  const sleepEndNs = $derived.by(() => {
+    if (journal.error || journal.data?.suspended || journal.data?.run?.id !== run.journalId) return undefined;
+    const latest = journal.data.run.steps.findLast(({ state }) => state === 'running');
+    return latest?.kind === 'sleep' ? latest.deadlineUnixNs : undefined;
+  });
+
   const isStopping = $derived(run.state === 'running' && running.reading?.setpoint?.value?.kind.value === false);
   const activity = $derived.by(() => {
     if (!step.shown || run.state !== 'running') return '';
-    return step.shown.trust === 'good' ? step.shown.value : `The current step is not known: ${step.shown.quality.toLowerCase()}`;
+    if (step.shown.trust !== 'good') return `The current step is not known: ${step.shown.quality.toLowerCase()}`;
+    return sleepEndNs === undefined ? step.shown.value : `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
   });
   const duration = $derived(formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))));
 </script>
@@ -37,9 +51,11 @@
   <div>
     <p>
       <Link {page} to={{ page: 'runs', subject: `${run.id}` }}><b>{titleOfRun(run)}</b></Link>
-      <RunState {run} />
     </p>
-    <p class="step" title={activity} data-testid="step">{isStopping ? 'Stopping. ' : ''}{activity}</p>
+    <p class="step" title={activity} data-testid="step">
+      <b>{run.state === 'starting' ? 'Starting' : isStopping ? 'Stopping' : 'Running'}</b>
+      {activity}
+    </p>
     <p class="quiet small">{[hasProgram && run.program, run.user, duration].filter(Boolean).join(' · ')}</p>
   </div>
   <StopRun {page} {run} {onchange} />
@@ -54,7 +70,6 @@
     overflow-wrap: anywhere;
   }
   .run :global(a) {
-    margin-right: 4px;
     text-decoration: none;
   }
   .run :global(a:hover) {
@@ -66,5 +81,9 @@
     overflow: hidden;
     white-space: nowrap;
     text-overflow: ellipsis;
+  }
+  .step b {
+    margin-right: 4px;
+    color: var(--setpoint);
   }
 </style>

@@ -39,11 +39,19 @@
   let isSelected = $state(false);
   let saved: RunRecord | undefined;
 
+  // A default that arrives late fills its field, unless the user has done so.
+  $effect(() => {
+    for (const latest of fieldsOf(program, run, page.config.site).filter(({ isFilled }) => isFilled)) {
+      const field = draft.fields.find(({ parameter, isFilled }) => !isFilled && parameter.name === latest.parameter.name);
+      if (field && !verb) Object.assign(field, { text: field.text || latest.text, isFilled: true });
+    }
+  });
+
   const path = $derived(pathOf(program));
   const entries = $derived(draft.fields.map((field) => ({ ...field, ...parseField(field) })));
   const parameters = $derived(entries.map(({ parameter: { name, unit }, value, isFixed }) => ({ name, unit, value, isFixed })));
   const needsSelection = $derived(program.needsSelection && verb === 'Start');
-  const title = $derived(isEdit ? `Edit run ${run?.id}` : program.program);
+  const title = $derived(isEdit ? `Edit run ${run?.id}` : `New run of ${program.program}`);
 
   function review(event: SubmitEvent) {
     event.preventDefault();

@@ -63,6 +63,8 @@ export interface Field {
   choices: readonly string[];
   /** Whether the tag needs a selection. A start cannot give it a value, so the run uses the tag's own. */
   isFixed: boolean;
+  /** Whether it had a value to start with. A program's defaults are not known during a takeover. */
+  isFilled: boolean;
   text: string;
 }
 
@@ -80,6 +82,7 @@ export function fieldsOf({ program, parameters }: ProgramInfo, run: RunRecord | 
       labels,
       choices,
       isFixed,
+      isFilled: value !== undefined,
       text: value ? editable(value, labels) : '',
     };
   });
