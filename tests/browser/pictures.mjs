@@ -130,12 +130,12 @@ async function showRuns(lab) {
     });
   await lab.picture('run-form', 'runs', 560, async (page) => {
     await button(page, 'Start …').click();
-    await page.getByLabel('Label').fill('New thermocouple');
+    await page.getByLabel('Label').fill('Clean condenser');
   });
-  await start('Empty tube', 5, 10);
-  await start('With sample 7', 5, 50);
-  await start('With sample 7, larger step', 10, 60);
-  await start('With sample 7, cooling', -10, 60);
+  await start('Before cleaning', 1, 5);
+  await start('Clean condenser', 4, 50);
+  await start('Larger step', 8, 60);
+  await start('Cooling', -4, 60);
   await lab.picture('runs', 'runs', 860, (page) =>
     page
       .getByTestId('rows')

@@ -40,7 +40,7 @@ pub(super) async fn reinstall(dir: &DemoDir) {
     if dir.file(PROCEDURE_DIR).exists()
         && let Err(reason) = run_driver_command(dir, &["install"]).await
     {
-        note(format!("warning: the procedure was not installed again; if the segment furnace gets no owner, pass --fresh: {reason}"));
+        note(format!("warning: the procedure was not installed again; if the segment cryo gets no owner, pass --fresh: {reason}"));
     }
 }
 
@@ -48,7 +48,7 @@ async fn install_and_configure(dir: &DemoDir) -> Result<(), String> {
     write_files(&dir.file(PROCEDURE_DIR)).map_err(|error| error.to_string())?;
     run_driver_command(dir, &["install"]).await?;
     let site = dir.file("site.toml").display().to_string();
-    run_driver_command(dir, &["tags", "--site", &site, "--segment", "furnace", "--device", "step-response"]).await
+    run_driver_command(dir, &["tags", "--site", &site, "--segment", "cryo", "--device", "step-response"]).await
 }
 
 fn write_files(folder: &Path) -> std::io::Result<()> {
