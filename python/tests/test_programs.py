@@ -625,3 +625,20 @@ def test_results_and_errors_survive_the_journal():
         error.got = result
         copy = decode_error(json.loads(json.dumps(encode_error(error))))
         assert (type(copy), str(copy), copy.got) == (type(error), str(error), result)
+
+
+@pytest.mark.parametrize(("top", "is_fulfilled"), [(30, True), (70, False)])
+def test_without_records_a_start_during_a_run_is_fulfilled_only_with_the_same_parameters(top, is_fulfilled):
+    runs, starts = [], []
+
+    def bake(self, lab):
+        runs.append(self._current_run())
+        self.once("heat", lab.set, TARGET, self.top)
+
+    def start_again(run):
+        run.site.set_own_tag("top", top)
+        run.site.set_own_tag("running", True)
+        starts.append(run.site.setpoints["bench/program/running"].id)
+
+    report = resumed(program(bake, top=Kept(30)), "after*'heat'", during_downtime=start_again)
+    assert (values(report), runs[-1].last_start in starts) == ([30], is_fulfilled)

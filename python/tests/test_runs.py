@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import json
+import os
+import signal
 
 import pytest
 from conftest import LONG_LEASE
@@ -109,6 +111,14 @@ def test_second_start_is_refused_and_a_stop_keeps_the_next_run_waiting(start, in
     # The program has not yet reset its tag `running`, which must neither refuse nor stop the next run.
     lab.wait_run(lab.start_run(TIDY, {"dwell": "1ms", "off": 1}), 60)
     assert levels(instrument) == [9, 0, 9, 7, 9, 1]
+
+    # A process that dies just after it has opened a journal leaves no checkpoint. If that run is stopped, it must not block the program.
+    good(lab, f"{TIDY}/running", lambda is_running: not is_running)
+    attempt = int(json.loads(http(site.leader().http_port, "GET", "/api/v1/runs?device=steps")[1])["run"]["attempt"]) + 1
+    http(site.leader().http_port, "POST", "/api/v1/runs/append", json.dumps({"device": "steps", "run": "left", "attempt": attempt}))
+    left = lab.run_queue(TIDY).current
+    os.kill(good(lab, f"{TIDY}/pid"), signal.SIGKILL)
+    assert (lab.wait_run(left, 60, check=False).state, len(levels(instrument))) == ("stopped", 6)
 
 
 def test_run_keeps_its_parameters_and_its_queue_through_a_failover(start, instrument):
