@@ -338,7 +338,7 @@ impl Machine {
         }
     }
 
-    /// Ends the runs of the programs that the configuration no longer has. Their records stay.
+    /// Ends the runs of the programs that were removed from the configuration. Their records stay.
     fn drop_removed_programs(&mut self, effects: &mut Vec<Effect>) {
         let removed = self.run_records.queues.iter().filter(|(program, _)| !is_program(&self.site, program));
         for (program, queue) in removed.map(|(program, queue)| (program.clone(), queue.clone())).collect::<Vec<_>>() {

@@ -58,7 +58,8 @@ fn site_with_tag(tag: &str, change: impl FnOnce(&mut TagSpec)) -> SiteSpec {
 
 fn node() -> NodeInfo {
     let (grpc, http) = ("host:1".into(), "http://host:2".into());
-    NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests: [].into() }
+    let driver_digests = ["0".repeat(PythonOptions::DIGEST_LEN)].into();
+    NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests }
 }
 
 fn top(value: f64) -> Parameters {

@@ -445,7 +445,7 @@ messages! {
     run_requested(label, executor, parameters) "requested {label} on {executor}{parameters}";
     run_edited() "edited";
     run_moved(position) "moved to position {position}";
-    run_taken_over(user) "taken over from {user}, whose credential is no longer valid for it";
+    run_taken_over(user) "taken over from {user}, whose credential does not authorize it now";
     run_deleted(label) "deleted {label} with its data";
     run_dropped() "deleted with its data, because the site has reached its limit of runs";
     run_client_lost() "its client has not reported for five minutes";
