@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -64,7 +65,6 @@ def compare(lab: labkeeper.Lab, directory: Path, rows: int, rounds: int) -> dict
     seconds: dict[str, tuple[list[float], list[float]]] = {name: ([], []) for name in names}
     expected = [row**0.5 for row in range(rows)]
     for number in range(rounds):
-        print(f"round {number + 1} of {rounds}", file=sys.stderr)
         for system, (record, *loaders) in enumerate(systems):
             took, id = timed(record)
             seconds["record"][system].append(took)
@@ -73,6 +73,8 @@ def compare(lab: labkeeper.Lab, directory: Path, rows: int, rounds: int) -> dict
                 seconds[name][system].append(took)
                 if loaded["current"].values.tolist() != expected:
                     sys.exit(f"{name} has returned other rows than were recorded")
+            times = ", ".join(f"{name} {seconds[name][system][-1]:.2f} s" for name in names)
+            print(f"round {number + 1} of {rounds}, {('Labkeeper', 'QCoDeS')[system]}: {times}", file=sys.stderr)
     return {name: [statistics.median(each) for each in both] for name, both in seconds.items()}
 
 
@@ -100,9 +102,11 @@ def list_runs(site: Site, lab: labkeeper.Lab, count: int) -> dict[str, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    for name, default in {"rows": 100_000, "runs": 10_000, "rounds": 3, "nodes": 3}.items():
+    for name, default in {"rows": 100_000, "runs": 10_000, "rounds": 1, "nodes": 3}.items():
         parser.add_argument(f"--{name}", type=int, default=default)
     arguments = parser.parse_args()
+    # The site has no tags, so the settings of a run are empty.
+    warnings.simplefilter("ignore", labkeeper.NoMatchWarning)
     # The usual temporary directory may be in memory, where a sync costs nothing.
     with (
         tempfile.TemporaryDirectory(dir=ROOT / "target") as directory,
