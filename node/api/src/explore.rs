@@ -102,8 +102,7 @@ async fn audit(services: &Services, exploration: &Exploration) -> Result<(), Api
 
 fn invalid_device(error: &ConfigError) -> ApiError {
     let errors = error.findings.iter().filter(|finding| finding.is_error());
-    let lines =
-        errors.map(|finding| format!("{}: {}; {}", finding.key.trim_start_matches("devices.device."), finding.message, finding.remedy));
+    let lines = errors.map(|finding| format!("{}: {}; {}", finding.key, finding.message, finding.remedy));
     ApiError::new(ErrorCode::BadRequest, lines.collect::<Vec<_>>().join("\n"))
 }
 

@@ -6,11 +6,12 @@
 //!
 //! A form therefore gets the same defaults, checks and messages as a file.
 
-use super::read::SiteFile;
+use super::read::{SiteFile, device};
 use super::write::{tag_table, to_toml};
-use crate::finding::ConfigError;
-use labkeeper_model::ErrorCode;
+use crate::finding::{ConfigError, Finding};
+use crate::source::TomlSource;
 use labkeeper_model::site::{DeviceSpec, Problem, SiteSpec, TagSpec};
+use labkeeper_model::{ErrorCode, Name};
 use std::collections::BTreeMap;
 use toml::{Table, Value};
 
@@ -84,17 +85,21 @@ pub fn edit_site(
     SiteFile::parse_beside(&text, ORIGIN, untouched, extra_checks)
 }
 
-/// Reads the table of one device, in a site of its own.
+/// Reads the table of one device, for a probe. Only its single keys are checked. The table has no tags, and it may lack keys that the
+/// probe finds out, such as a server's fingerprint.
 ///
 /// # Errors
 /// Returns `site_invalid` with all errors.
 pub fn parse_device(json: &str) -> Result<DeviceSpec, ConfigError> {
-    let edit = |path: &[&str], json: &str| KeyEdit { path: path.iter().map(|key| (*key).to_owned()).collect(), json: json.to_owned() };
-    let device: Table = serde_json::from_str(json).map_err(|error| invalid_edit(&[], &error.to_string()))?;
-    let segment = device.get("segment").and_then(Value::as_str).unwrap_or("any");
-    let edits = [edit(&["site", "name"], "\"Lab\""), edit(&["segments", segment], "{}"), edit(&["devices", "device"], json)];
-    let site = edit_site(&SiteSpec::default(), &edits, |_| vec![])?.site;
-    site.devices.into_values().next().ok_or_else(|| invalid_edit(&[], "the device is incomplete"))
+    let table: Table = serde_json::from_str(json).map_err(|error| invalid_edit(&[], &error.to_string()))?;
+    let text = toml::to_string(&table).map_err(|error| invalid_edit(&[], &error.to_string()))?;
+    let source = TomlSource::parse(ORIGIN, &text);
+    let device = device::read(source.root(), &Name::new("probe").expect("a name"));
+    let findings = source.into_findings();
+    match device {
+        Some(device) if !findings.iter().any(Finding::is_error) => Ok(device),
+        _ => Err(ConfigError { code: ErrorCode::SiteInvalid, findings }),
+    }
 }
 
 /// Returns a configuration as the tables of a site file, without the keys that have their default.
@@ -219,6 +224,9 @@ mod tests {
         let device = parse_device(r#"{"segment":"hall","driver":"modbus-tcp","address":"oven:502","unit_id":7}"#).expect("a device");
         assert_eq!((device.segment.as_str(), device.unit_id), ("hall", 7));
         assert!(parse_device(r#"{"segment":"hall","driver":"modbus-tcp","address":"oven"}"#).is_err());
+        for incomplete in [r#""opcua""#, r#""secop""#, r#""modbus-tcp","alive":"runs""#] {
+            assert!(parse_device(&format!(r#"{{"segment":"hall","address":"oven:502","driver":{incomplete}}}"#)).is_ok(), "{incomplete}");
+        }
     }
 
     proptest! {
@@ -236,7 +244,7 @@ mod tests {
             json in "|null|1e999|-1|\"x\"|\\[\\]|\\[1\\]|\\{\\}|\\{",
         ) {
             if let Err(error) = edited(&[(&key, &json)]) {
-                prop_assert!(error.findings.iter().any(crate::Finding::is_error));
+                prop_assert!(error.findings.iter().any(Finding::is_error));
             }
         }
     }

@@ -81,7 +81,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
 /// Warns of each edit in the browser that a plan would undo.
 pub(super) fn warn_of_undone_edits(plan: &v1::PlanSiteResponse) {
     for v1::UndoneEdit { change, version, actor, time_unix_ns } in &plan.undone_edits {
-        let time = value::time_for_display(&value::time(Timestamp(*time_unix_ns)));
+        let time = value::to_milliseconds(&value::time(Timestamp(*time_unix_ns)));
         note(format!("warning: this undoes an edit in the browser (version {version} by {}, {time}): {change}", actor.escape_debug()));
     }
 }

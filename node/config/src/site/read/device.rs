@@ -8,7 +8,7 @@ use labkeeper_model::site::keys::{Case, DEVICE, Setting};
 use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, PythonLink, PythonOptions, ServerOptions};
 
 /// Returns `None`, and records an error, if a required key is missing or invalid.
-pub(super) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
+pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
     let mut case = Case::default();
     let (settings, is_complete) = read_keys(&table, &DEVICE.keys, &mut case);
     let tags = table.tables("tags").into_iter().filter_map(|(name, tag)| Some((name, tag::read(tag, &case)?))).collect();
