@@ -11,7 +11,7 @@
     page: AppState;
     tag: string;
     lengthMs: number;
-    /** The end of the period (UTC, ms), or undefined for now. */
+    /** The end of the period (UTC, ms), or undefined if it is live. */
     until: number | undefined;
   }
   let { page, tag, lengthMs, until }: Props = $props();

@@ -14,7 +14,7 @@
     /** Describes the time span. */
     title: string;
     lengthMs: number;
-    /** The end of the span (UTC, ms), or undefined for now. */
+    /** The end of the span (UTC, ms), or undefined if it is live. */
     until: number | undefined;
     /** Undefined if tags cannot be removed. */
     onremove: ((tag: string) => void) | undefined;
