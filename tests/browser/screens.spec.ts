@@ -104,7 +104,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   const wanted = (await state.textContent()) === 'on' ? 'Turn off' : 'Turn on';
   await button(card(page, valve), wanted).click();
   await button(card(page, valve), /^Confirm/).click();
-  await expect(state).toHaveText(wanted.toLowerCase());
+  await expect(state).toHaveText(wanted.replace('Turn ', ''));
   await card(page, valve).getByRole('link', { name: valve }).click();
   await expect(lab.panel).toContainText('vacuum/stand-1/gate_valve_open');
   // Links from a screen lead back to the first level.
