@@ -63,8 +63,8 @@ def start(stack, tmp_path, env, text):
     return site, stack.enter_context(labkeeper.Lab(site.endpoints, timeout=60))
 
 
-def wait_for_interlock(lab):
-    until(lambda: [interlock.state for interlock in lab.interlocks()] == ["healthy"], "the interlock has a verdict")
+def wait_for_interlock(site):
+    until(lambda: "healthy" in site.cli("interlocks"), "the interlock has a verdict")
 
 
 def site_check(tmp_path, text):
@@ -230,7 +230,7 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
     site, lab = start(stack, tmp_path, env, text)
     tags, pid = [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")], good(lab, "hall/b/pid")
     assert [good(lab, f"hall/{unit}/beat") for unit in "ab"] == ["a", "b"]
-    wait_for_interlock(lab)
+    wait_for_interlock(site)
 
     def delay_response():
         line.late.add("aI?")
@@ -270,9 +270,9 @@ def test_open_has_its_own_timeout(stack, tmp_path, env):
 def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_restart(stack, tmp_path, env, kind):
     link = link_to(stack, line := Line(V=12), kind)
     text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field", "hall/m/sweep")
-    _, lab = start(stack, tmp_path, env, text)
+    site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
-    wait_for_interlock(lab)
+    wait_for_interlock(site)
 
     def begin(value):
         line.writes.clear()

@@ -188,7 +188,7 @@ impl<D: Driver> BusLoop<D> {
             let outcome = tokio::select! {
                 biased;
                 outcome = self.driver.handshake(device, &permit) => outcome,
-                () = self.shared.priority.write_overdue_for(|other| other != device && !scheduler.is_failing(other)), if may_give_way => {
+                () = self.shared.priority.start_overdue(|other| other != device && !scheduler.is_failing(other)), if may_give_way => {
                     Err(DriverError::unreachable("its start was interrupted, because it blocked a safe value or a stop of another device"))
                 }
             };

@@ -119,7 +119,7 @@ impl PriorityLane {
     }
 
     fn has_write(&self) -> bool {
-        self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)))
+        self.has_write_for(&|_| true)
     }
 
     /// Passes interruptions on to a driver's `interrupter`. If it has none, returns at the first one.
@@ -157,12 +157,31 @@ impl PriorityLane {
 
     /// Waits until a write has waited for so long that a running step of an action must be interrupted.
     pub(super) async fn write_overdue(&self) {
-        self.write_overdue_for(|_| true).await;
+        self.write_overdue_for(&|_| true).await;
     }
 
-    /// Like [`Self::write_overdue`], for the writes to some devices.
-    pub(super) async fn write_overdue_for(&self, counts: impl Fn(usize) -> bool + Send + Sync) {
-        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()));
+    /// Waits until a device's start must give way to a write to one of the devices that count. At the end of the lease, that is at once.
+    pub(super) async fn start_overdue(&self, counts: impl Fn(usize) -> bool + Send + Sync) {
+        let interrupted = async {
+            loop {
+                self.interrupt.notified().await;
+                if self.has_write_for(&counts) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = self.write_overdue_for(&counts) => {}
+            () = interrupted => {}
+        }
+    }
+
+    fn has_write_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) -> bool {
+        self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()))
+    }
+
+    async fn write_overdue_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) {
+        let has_write = || self.has_write_for(counts);
         loop {
             let added = self.added.notified();
             if has_write() {
