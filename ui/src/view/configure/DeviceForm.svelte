@@ -32,7 +32,7 @@
     mqtt: { text: 'MQTT', port: 1883, keys: [], prompt: ['Topic filter', '#', 'Such as weather/#. Topics appear as messages arrive.'] },
     opcua: { text: 'OPC UA', port: 4840, keys: ['fingerprint'], prompt: ['Nodes', '', 'Node ids with commas, or nothing for all.'] },
     epics: { text: 'EPICS', port: 5064, keys: [], prompt: ['PVs', 'BL:E, BL:E.RBV', 'The names of PVs, separated by commas.'] },
-    secop: { text: 'SECoP', port: 10767, keys: [], prompt: ['Modules', '', 'Modules with commas, or nothing for all.'] },
+    secop: { text: 'SECoP', port: 10767, keys: ['equipment_id'], prompt: ['Modules', '', 'Modules with commas, or nothing for all.'] },
   };
   /** The most tags that are listed. The Tags page leads to the others. */
   const TAGS_MAX = 60;
