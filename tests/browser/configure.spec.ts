@@ -87,8 +87,8 @@ test('an alarm limit is changed from its tag, although the leader dies during th
   await killLeaderDuring(lab, 'site/edit', 'response');
   await apply(page);
   expect((await versions())[0]).toMatchObject({ actor: 'ada', reason: MARKUP });
-  const raised = async () => (await getJson<{ alarms?: { alarm: string; guidance: string }[] }>('/api/v1/alarms')).alarms;
-  await expect.poll(raised).toContainEqual(expect.objectContaining({ alarm: `${TAG}/too_warm`, guidance: MARKUP }));
+  const raised = async () => (await getJson<{ alarms?: { alarm: string; action: string }[] }>('/api/v1/alarms')).alarms;
+  await expect.poll(raised).toContainEqual(expect.objectContaining({ alarm: `${TAG}/too_warm`, action: MARKUP }));
   expect((await getJson<{ entries: object[] }>('/api/v1/audit?actions=site')).entries).toContainEqual(
     expect.objectContaining({ actor: 'ada', reason: MARKUP }),
   );

@@ -29,6 +29,6 @@
     overflow-wrap: anywhere;
   }
   b {
-    margin-left: 6px;
+    display: inline-block;
   }
 </style>

@@ -51,6 +51,7 @@
     value={change.draft['expr']}
     onchange={(expr) => (change.draft = { ...change.draft, expr })}
     placeholder="cryo/chiller-1/inlet - cryo/chiller-1/outlet"
+    isObvious
     isRequired
   />
   <TagPicker {page} label="Insert a tag" onpick={(tag) => (change.draft = { ...change.draft, expr: `${expr} ${tag}`.trim() })} />
@@ -61,7 +62,7 @@
     schema={tagSchema}
     table={change.draft}
     onchange={(table) => (change.draft = table)}
-    usual={['unit', 'type', 'title', 'digits']}
+    usual={['unit', 'title', 'digits']}
     hidden={['expr', 'alarms']}
     problems={change.problems}
   >

@@ -111,6 +111,7 @@
     back={{ tab: 'devices', subject: '' }}
     next={{ text: 'Go to the device', to: { page: 'devices', subject: devicePath } }}
     aside={driver && probing}
+    asideHasFields
   >
     <Fields
       schema={existing ? { ...schemaOf(change.draft), required: ['segment'] } : schemaOf(change.draft)}

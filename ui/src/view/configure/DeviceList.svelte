@@ -9,7 +9,8 @@
   const rows = $derived(
     Object.entries(page.config.site?.devices ?? {}).map(([id, { segment, driver, address, tags, description }]) => {
       const place = page.config.capabilitiesOf(`${segment}/${id}`)?.isVirtual ? driver : `${driver} ${address}`;
-      return { id, cells: [`${segment}/${id}`, place, String(Object.keys(tags).length), description] };
+      const count = Object.keys(tags).length;
+      return { id, cells: [`${segment}/${id}`, place, count === 1 ? '1 tag' : `${count} tags`, description] };
     }),
   );
 </script>

@@ -62,6 +62,12 @@
     grid-template-columns: repeat(auto-fill, minmax(210px, 1fr));
     gap: 14px 16px;
   }
+  @media (max-width: 499px) {
+    .fields {
+      grid-template-columns: repeat(auto-fill, minmax(140px, 1fr));
+      gap: 12px;
+    }
+  }
   summary {
     width: fit-content;
     padding: 4px 0;

@@ -27,8 +27,10 @@
     children?: Snippet;
     /** Live data, which is shown beside the fields. */
     aside?: Snippet | undefined;
+    /** Whether the aside is part of the change, so that it is locked during the review. */
+    asideHasFields?: boolean;
   }
-  let { editing, change, title, subtitle = '', propose, removable, back, next, children, aside }: Props = $props();
+  let { editing, change, title, subtitle = '', propose, removable, back, next, children, aside, asideHasFields = false }: Props = $props();
 
   const { page, denial } = $derived(editing);
   const { phase, plan } = $derived(change);
@@ -74,7 +76,9 @@
   {#if children}
     <fieldset class="card" aria-label={title} disabled={phase !== 'editing' || denial !== ''}>{@render children()}</fieldset>
   {/if}
-  {#if aside}<fieldset class="card aside" aria-label="Live data" disabled={phase !== 'editing'}>{@render aside()}</fieldset>{/if}
+  {#if aside}<fieldset class="card aside" aria-label="Live data" disabled={asideHasFields && phase !== 'editing'}>
+      {@render aside()}
+    </fieldset>{/if}
 
   <section class:card={phase !== 'editing' && phase !== 'planning'} aria-label="Review" tabindex="-1" bind:this={footer}>
     {#if phase === 'saved'}

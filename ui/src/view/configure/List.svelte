@@ -87,6 +87,7 @@
   }
   [role='rowheader'],
   [role='gridcell'] {
+    max-width: calc(100vw - 32px);
     overflow: hidden;
     text-overflow: ellipsis;
     white-space: nowrap;

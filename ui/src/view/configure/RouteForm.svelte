@@ -37,6 +37,7 @@
       table={change.draft}
       onchange={(table) => (change.draft = table)}
       usual={['min_priority', 'hours', 'webhook', 'resolved', 'email', 'segments', 'server', 'from', 'user', 'tls', 'password']}
+      custom={{ resolved: { isObvious: true }, min_priority: { isObvious: true } }}
       problems={change.problems}
     >
       {#if isNew && !isMail}<NameField bind:name placeholder="on-call" />{/if}
