@@ -12,7 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import qcodes.dataset as qc
+import xarray  # noqa: F401  Both systems import it and pandas on demand, which must not count for the first of them.
 from harness import PROGRAM, ROOT, Site, until
 
 import labkeeper
@@ -71,7 +73,8 @@ def compare(lab: labkeeper.Lab, directory: Path, rows: int, rounds: int) -> dict
             for name, load in zip(names[1:], loaders, strict=True):
                 took, loaded = timed(load, id)
                 seconds[name][system].append(took)
-                if loaded["current"].values.tolist() != expected:
+                # QCoDeS does not keep the last digits of a number.
+                if len(loaded["current"]) != rows or not np.allclose(loaded["current"].values, expected, rtol=1e-12, atol=0):
                     sys.exit(f"{name} has returned other rows than were recorded")
             times = ", ".join(f"{name} {seconds[name][system][-1]:.2f} s" for name in names)
             print(f"round {number + 1} of {rounds}, {('Labkeeper', 'QCoDeS')[system]}: {times}", file=sys.stderr)

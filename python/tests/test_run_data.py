@@ -1,5 +1,6 @@
 """The rows of runs without a site: their conversion, and their replay on the bench."""
 
+import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -102,6 +103,17 @@ def test_rows_after_a_polling_loop_are_kept_when_the_replay_leaves_it_at_once():
     report = resumed(program(run), "after storing the rows from 5", tags={TEMPERATURE: lambda simulation: simulation.time}, downtime=100)
     assert column(report, "reached") == [20, 200]
     assert column(report, "t") == pytest.approx([*range(0, 12, 2), *range(120, 200, 2)], abs=0.1)
+
+
+def test_row_that_was_refused_and_retried_does_not_hide_the_next_one_in_a_replay():
+    def run(self, lab):
+        for point in (1, 2):
+            for value in (scalar(0, "bad:timeout"), point):
+                with contextlib.suppress(labkeeper.BadQuality):
+                    self.record(point=point, value=value)
+                    break
+
+    assert column(resumed(program(run), "after storing the rows from 0"), "point") == [1, 2]
 
 
 def test_changed_code_continues_after_the_stored_rows():

@@ -59,17 +59,19 @@ class RunRows(JournaledRun):
         if self._tasks.dry_run() or (buffer := self._open_rows()) is None:
             return
         place = _call_stack.place(self._outermost, "")
-        self._calls[place] = self._calls.get(place, 0) + 1
-        if self._is_recorded(place):
+        calls = self._calls | {place: self._calls.get(place, 0) + 1}
+        if self._is_recorded(place, calls[place]):
+            self._calls = calls
             return
         cells = to_cells(row, self._lab._session.nodes.clock.now())
         stored_steps, stored_calls = self._stored
-        calls = self._calls
+        position = calls
         if stored_steps == self._steps_begun:
-            calls = {each: max(calls.get(each, 0), stored_calls.get(each, 0)) for each in calls | stored_calls}
+            position = {each: max(calls.get(each, 0), stored_calls.get(each, 0)) for each in calls | stored_calls}
         with self._rows_lock:
             buffer.add(cells)
-            buffer.position = json.dumps([self._steps_begun, calls])
+            # A call that has raised is not counted, because a replay does not repeat its exception.
+            self._calls, buffer.position = calls, json.dumps([self._steps_begun, position])
         if buffer.batches or self._lab._monotonic() - self._rows_sent_at >= SEND_EVERY_S:
             self.flush_rows()
             self._check_stop()
@@ -97,7 +99,7 @@ class RunRows(JournaledRun):
     def _has_rows(self) -> bool:
         return bool(self.record.id) or self._lab.has_rows_without_record
 
-    def _is_recorded(self, place: str) -> bool:
+    def _is_recorded(self, place: str, call: int) -> bool:
         """Whether an earlier process has recorded the row of this call."""
         replay, (stored_steps, stored_calls) = self._tasks.main.replay, self._stored
         if self.journal.code != self._code:
@@ -107,7 +109,7 @@ class RunRows(JournaledRun):
             return not replay.has_caught_up or self._unjournaled_rows >= 0
         if replay.expected() or self._steps_begun < stored_steps:
             return True
-        return self._steps_begun == stored_steps and self._calls[place] <= stored_calls.get(place, 0)
+        return self._steps_begun == stored_steps and call <= stored_calls.get(place, 0)
 
     def _open_rows(self) -> RowBuffer | None:
         """Takes the rows over from the earlier processes. Returns `None` if the run is failing for lack of rows."""
