@@ -25,12 +25,17 @@ test.afterEach(async () => {
   for (const alarm of [HELIUM, SHIELD, OXYGEN, TOO_COLD]) await inject('clear', alarm);
 });
 
-test('the alarm line shows the live value, also on a page without that tag', async ({ lab }) => {
+test('the alarm line shows the live value, also on a page without that tag, and a phone shows the alarm once', async ({ lab }) => {
   const BOTTLE = 'gas/gas-1/argon_bottle/low';
   const line = lab.page.locator('footer');
   await lab.open(NODE, 'audit');
   await inject('raise', BOTTLE);
   await expect(line).toContainText(/gas-1\s+18\.00 bar/);
+  await lab.page.setViewportSize({ width: 390, height: 844 });
+  await line.getByRole('link', { name: 'Go to gas-1' }).click();
+  await expect(button(lab.page.getByRole('main'), 'Acknowledge')).toBeInViewport();
+  await expect(line).toHaveCount(0);
+  await lab.goTo('Audit');
   await inject('clear', BOTTLE);
   await expect(line).toContainText(/gas-1\s+164\.0 bar/);
   await button(line, 'Acknowledge').click();

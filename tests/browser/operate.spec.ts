@@ -24,13 +24,13 @@ async function openControl(lab: LabPage, device: string, reading: string): Promi
   return lab.page.getByRole('region', { name: reading, exact: true }).last();
 }
 
-test('a switch has two buttons', async ({ lab }) => {
+test('a switch marks the device’s state, and offers the other', async ({ lab }) => {
   const card = await openControl(lab, 'stand-1', 'Gate valve open');
   const { keyboard } = lab.page;
-  await expect(card.getByRole('button', { name: /^(On|Off)$/ })).toHaveCount(2);
+  await expect(card.getByRole('button', { pressed: true })).toHaveText(/^\s*(On|Off)$/);
   await keyboard.press('Enter');
-  await expect(card.locator('button:focus')).toHaveText(/On|Off/);
-  const target = ((await card.locator('button:focus').textContent()) ?? '').trim().toLowerCase();
+  await expect(card.locator('button:focus')).toHaveText(/Turn (on|off)/);
+  const target = ((await card.locator('button:focus').textContent()) ?? '').trim().replace('Turn ', '');
   await keyboard.press('Enter');
   await expect(card.getByTestId('review'), 'it proposes the opposite state').toHaveText(target === 'off' ? /on → off/ : /off → on/);
   await keyboard.press('Enter');
@@ -38,6 +38,9 @@ test('a switch has two buttons', async ({ lab }) => {
   await keyboard.press('Control+Enter');
   await expect(card).toContainText(`set to ${target}`);
   await expect(card.getByTestId('outcome')).toHaveClass(/\bdone\b/);
+  await expect(card.getByRole('button', { pressed: true })).toHaveText(target === 'on' ? 'On' : 'Off');
+  await expect(card.getByRole('listitem'), 'the steps are folded').toHaveCount(0);
+  await card.getByTestId('outcome').click();
   await expect(card.getByRole('listitem')).toHaveCount(4);
 });
 
