@@ -210,12 +210,13 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   await checkLayout(lab, 'run-failed');
 
   await list.getByLabel('Search runs').fill('olga top > 21');
+  await expect(list.getByRole('link')).toHaveCount(2);
   await expect(list.getByRole('link')).toContainText(['warm', MARKUP]);
   await list.getByRole('link', { name: /warm/ }).click();
   await expect(region(lab, 'Steps')).toContainText('cool');
   await page.getByText('Settings at the start').click();
   await expect(page.getByRole('group', { name: 'Settings' })).toContainText(WRITABLE_TAG);
-  expect(await lab.saved('CSV')).toMatch(/,3(\.0)?,75(\.0)?,/);
+  expect(await lab.saved('CSV')).toMatch(/,3(\.0)?,75(\.0)?[,\r\n]/);
   const [file] = await Promise.all([page.waitForEvent('download'), button(chosen, 'Parquet').click()]);
   expect([file.suggestedFilename(), (await readFile(await file.path())).toString('latin1', 0, 4)]).toEqual(['run-3.parquet', 'PAR1']);
   await list.getByLabel('Overlay run 1').check();
@@ -231,7 +232,7 @@ test('a procedure that needs a selection is selected in its confirmation', async
     async () => {
       await logIn(lab, 'olga', 'runs?of=3');
       await button(lab.page, 'Run again …').click();
-      await expect(lab.page.getByLabel('Top')).toHaveValue('25');
+      await expect(lab.page.getByRole('dialog').getByLabel('Top')).toHaveValue('25');
       const dialog = await reviewRun(lab, { Label: 'selected', Dwell: 'off' });
       await expect(button(dialog, 'Start sweep')).toBeDisabled();
       await button(dialog, 'Select').click();
