@@ -182,6 +182,7 @@ test('the overview shows what is running, and a phone stops it but starts nothin
   const running = region(lab, 'Running');
   await expect(running).toContainText(`Run 1: ${MARKUP}`);
   await expect(running).toContainText('seeking');
+  await expect(page.getByRole('main')).not.toContainText(/No reading|[0-9a-f]{8}-[0-9a-f]{4}/);
   await checkLayout(lab, 'overview');
 
   await page.setViewportSize(PHONE);

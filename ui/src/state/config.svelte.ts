@@ -38,6 +38,9 @@ export class SiteConfig implements StatePart {
   /** Checks whether a device is a program. `path` is that of the device or of one of its tags. */
   isProcedure = (path: string): boolean => this.capabilitiesOf(path)?.isProgram === true;
 
+  /** Checks whether a program stores its own state in this tag. Users neither set it nor need to see its commands. */
+  isCheckpoint = (tag: string): boolean => tag.endsWith('/progress') && this.isProcedure(tag);
+
   /** Returns a tag's configuration, or undefined if the tag is unknown or the configuration is not loaded. */
   tagOf(path: string): Tag | undefined {
     const [, device = '', tag = ''] = path.split('/');

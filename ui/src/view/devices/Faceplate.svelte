@@ -67,8 +67,9 @@
 
   const shownTag = $derived(shown?.tag ?? '');
 
-  const isCheckpoint = ({ tag }: TagReading) => page.config.isProcedure(tag) && tag.endsWith('/progress');
-  const writable = $derived(readings.filter((each) => isWritable(each) && !isCheckpoint(each) && (!isInForm(each) || each.hold)));
+  const writable = $derived(
+    readings.filter((each) => isWritable(each) && !page.config.isCheckpoint(each.tag) && (!isInForm(each) || each.hold)),
+  );
   const parameters = $derived(readings.filter((each) => isInForm(each) && !isBuiltInTag(each.tag) && !each.hold));
   const isParameterChosen = $derived(parameters.some(({ tag }) => tag === subject));
   const isChangingOrHeld = ({ tag, ramp, hold }: TagReading) => page.commands.flows.has(tag) || isRampActive(ramp) || hold !== undefined;

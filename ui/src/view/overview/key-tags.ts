@@ -23,7 +23,7 @@ export function tagsPerCard(segments: number): number {
 
 /**
  * Returns a segment's key tags: those with an active alarm, then those with configured alarms, then writable numbers, then other numbers.
- * A procedure's tags count only with an active alarm, because they say little about the lab.
+ * Actions and a procedure's tags count only with an active alarm, because they say little about the lab.
  */
 export function keyTagsOf(
   site: Site,
@@ -37,7 +37,7 @@ export function keyTagsOf(
     .flatMap(([device, { tags }]) =>
       Object.entries(tags).map(([name, tag]) => ({ path: `${segment}/${device}/${name}`, device, name, tag })),
     )
-    .filter(({ path }) => alarms.has(path) || !isProcedure(path))
+    .filter(({ path, tag }) => alarms.has(path) || !(tag.action || isProcedure(path)))
     .map((each) => ({ ...each, rank: rankOf(each.tag, alarms.get(each.path)) }))
     .sort((a, b) => a.rank - b.rank || (a.path < b.path ? -1 : 1))
     .slice(0, count);

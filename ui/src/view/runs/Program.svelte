@@ -78,6 +78,9 @@
     margin-left: 4px;
     font-weight: 400;
   }
+  code {
+    white-space: nowrap;
+  }
   .current {
     padding-top: 8px;
     border-top: 1px solid var(--line);

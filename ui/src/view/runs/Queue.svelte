@@ -50,7 +50,10 @@
 
 {#if queue.length > 0 || pauseCause}
   <div class="toolbar head">
-    <h3>{pauseCause ? 'Queue paused' : 'Queue'} <span class="quiet">{queue.length} waiting</span></h3>
+    <h3>
+      {pauseCause ? 'Queue paused' : 'Queue'}
+      {#if queue.length > 0}<span class="quiet">{queue.length} waiting</span>{/if}
+    </h3>
     {#if !pauseCause && page.isOperable}
       <OperationButton {page} call="SetQueuePaused" {on} name="Pause {on}" send={(id) => setPaused(true, id)} ondone={onchange}
         ><Icon name="pause" />Pause</OperationButton

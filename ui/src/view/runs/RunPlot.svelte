@@ -86,7 +86,7 @@
       <option value="">{counter}</option>
     </select>
     <Check text="Log" checked={chosen.isLog} onchange={(checked) => (chosen.isLog = checked)} />
-    <span class="quiet small push" data-testid="rows">{formatInteger(layout.data?.rowCount ?? 0)} rows</span>
+    {#if runs.length === 1}<span class="quiet small push" data-testid="rows">{formatInteger(layout.data?.rowCount ?? 0)} rows</span>{/if}
   </div>
   {#if y.array}
     <div class="row">

@@ -50,8 +50,7 @@
   /** Whether the value is typed. Otherwise it is chosen with a button, or fixed. */
   const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && hasArguments));
   const flow = $derived(page.commands.flows.get(tag));
-  /** A program stores its own state in this tag. */
-  const isCheckpoint = $derived(tag.endsWith('/progress') && page.config.isProcedure(tag));
+  const isCheckpoint = $derived(page.config.isCheckpoint(tag));
   const isOperable = $derived(reading !== undefined && isWritable(reading) && !isCheckpoint && canOperate(page));
   /** The call of an action that is running, or else the last one. Another user may have sent it. */
   const call = $derived.by(() => {

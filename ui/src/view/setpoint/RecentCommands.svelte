@@ -13,10 +13,12 @@
   import Path from '../parts/Path.svelte';
 
   let { page }: { page: AppState } = $props();
+
+  const commands = $derived(page.commands.latest.filter(({ tag }) => !page.config.isCheckpoint(tag)));
 </script>
 
 <Panel title="Recent commands">
-  {#if page.commands.latest.length === 0}
+  {#if commands.length === 0}
     <QueryResult query={page.commands.query} subject="The list of commands"
       >{#snippet children()}<Empty
           icon="command"
@@ -26,7 +28,7 @@
     >
   {:else}
     <ol>
-      {#each page.commands.latest as command (command.id)}
+      {#each commands as command (command.id)}
         <li title={[command.error?.code, command.error?.message, command.reason].filter(Boolean).join(' · ') || undefined}>
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>

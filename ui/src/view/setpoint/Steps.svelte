@@ -77,7 +77,7 @@
     border-color: var(--ink2);
     color: var(--ink);
   }
-  .current {
+  li.current {
     border-color: var(--live);
     border-top-style: dashed;
   }
