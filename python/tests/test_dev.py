@@ -1,6 +1,7 @@
 """`labkeeper dev`, judged at the instruments: reloads, errors, a second command, the stop, a restart, and the move to a site."""
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -12,7 +13,7 @@ import tomllib
 
 import pytest
 from conftest import LONG_LEASE
-from harness import PROGRAM, Site, free_port, until
+from harness import PROGRAM, Site, free_port, http, until
 from rigging import good, running, serving
 
 import labkeeper
@@ -109,6 +110,12 @@ class Terminal:
         (self.folder / f".{name}.tmp").replace(self.folder / name)
 
 
+def edit_limit_in_browser(port, version, maximum):
+    edit = {"path": ["devices", "oven", "tags", "power", "limits"], "json": json.dumps({"min": 0, "max": maximum})}
+    _, body = http(port, "POST", "/api/v1/site/edit", json.dumps({"baseVersion": version, "edits": [edit], "actor": "ann"}))
+    assert int(json.loads(body).get("version", 0)) == version + 1, body
+
+
 @pytest.fixture
 def terminal(tmp_path, monkeypatch):
     (folder := tmp_path / "work").mkdir()
@@ -124,7 +131,7 @@ def test_a_day_at_the_bench(terminal):
     with serving(Instrument) as oven, serving(Instrument) as lamp, socket.create_server(("127.0.0.1", taken := free_port())):
         lamp_link = f"TCPIP::{lamp.address.replace(':', '::')}::SOCKET?backend=@py"
         with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", taken) as dev:
-            terminal.expect(r"is in use.*live plot: http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power\n.*Ctrl-C")
+            terminal.expect(r"is in use.*live plot: http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power&.*Ctrl-C")
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/reading") == 1
             assert "another `labkeeper dev` runs" in terminal.run("dev", "lamp.py", "--link", lamp_link, "--timeout", "20s")
@@ -143,7 +150,7 @@ def test_a_day_at_the_bench(terminal):
             (terminal.folder.parent / "libraries/vendor.py").touch()
             terminal.expect(r'reading is removed; if you have renamed it, was=\["bench/oven/reading"\]')
             assert good(lab, "bench/oven/value") == 1 and oven.twin.commands == ["OPEN", "CLOSE", "OPEN"]
-            assert lab.set("bench/oven/power", 70, check=False).error.code == "LAB3005"
+            assert lab.read("bench/oven/power").limits == (0, 50)
 
             good(lab, "bench/soak/state")
             lab.set("bench/soak/running", True)
@@ -164,8 +171,10 @@ def test_a_day_at_the_bench(terminal):
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/value") == 1
             assert ",7,,,,good" in terminal.run("history", "bench/lamp/reading", "--csv")
+            edit_limit_in_browser(find_port() + 80, json.loads(terminal.run("site", "show", "--json"))["version"], 60)
             terminal.save("scaling.py", "FACTOR = 2")
             good(lab, "bench/oven/value", lambda value: value == 2)
+            assert lab.read("bench/oven/power").limits == (0, 60)
             terminal.save("oven.py", edited.replace('self.link.ask("OPEN")', "typo"))
             terminal.expect(f'a driver has failed: NameError.*File "{terminal.folder}/oven.py", line 6, in open')
             assert "name your site with --endpoint" in terminal.run("driver", "deploy", "oven.py", status=2)
@@ -201,6 +210,9 @@ def test_file_moves_to_a_new_site_and_a_narrowed_limit_follows(terminal, tmp_pat
             "bench/oven/power": (-5, 50),
             "bench/oven/value": None,
         }
+        edit_limit_in_browser(site.nodes["lab-a"].http_port, 2, 60)
+        terminal.run(*deploy, "--overwrite")
+        assert lab.read("bench/oven/power").limits == (-5, 50)
 
 
 def test_mistakes_in_the_command_line_are_named(terminal):

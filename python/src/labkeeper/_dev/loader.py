@@ -68,7 +68,7 @@ class Loader:
     def _apply(self, version: str, text: str, reason: str) -> None:
         self._site_file.write_text(text, "utf-8")
         try:
-            self._cli.query("site", "apply", self._site_file, f"--base-version={version}", f"--reason={reason}")
+            self._cli.query("site", "apply", self._site_file, "--overwrite", f"--base-version={version}", f"--reason={reason}")
         except _deploy.DeployFailed as error:
             # The position in the generated file would mislead. The message also names the key.
             raise ConfigError(re.sub(rf"{re.escape(str(self._site_file))}[:\d]* ", "", str(error).partition("\n")[2])) from None
@@ -103,7 +103,7 @@ class Loader:
             "open_timeout": described["open_timeout"] or active.get("open_timeout"),
         }
         text = _site_file.add_segment(text, str(keys["segment"]))
-        text, notes = _site_file.update_site(text, name, keys, described["tags"], overwrite=True, previous=previous)
+        text, notes = _site_file.update_site(text, name, keys, described["tags"], overwrite_changed=True, previous=previous)
         if isinstance(code, Script) and (warning := code.unlisted_data()):
             notes.append(warning)
         (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")

@@ -39,7 +39,7 @@ def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> N
     numbers = [name for name, keys in loaded.tags.items() if keys["type"] in ("f64", "i64") and keys.get("access") != "w"]
     if with_plot and numbers and loaded.link:
         traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:SHOWN_MAX])
-        say(f"live plot: {web_ui(port)}/trends?of={traces}")
+        say(f"live plot: {web_ui(port)}/trends?of={traces}&window=1min")
 
 
 def change_devices(folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]) -> list[Loaded]:

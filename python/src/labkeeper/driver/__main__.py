@@ -212,6 +212,9 @@ def deploy(args: argparse.Namespace) -> None:
         # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
         flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
         _update_file(args, code, file, installed_tags)
+        # A change of the active configuration may undo an edit in the browser. Version 0.3 has neither such edits nor the flag.
+        if not args.site and json.loads(cli.query("site", "plan", file, "--json")).get("undone_edits"):
+            flags.append("--overwrite")
         cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}")
     for note in handover.forget(args.original, link):
         print(note)

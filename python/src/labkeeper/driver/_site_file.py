@@ -175,6 +175,7 @@ def update_site(
     class_tags: dict[str, Keys],
     *,
     overwrite: bool = False,
+    overwrite_changed: bool = False,
     value_actions: Collection[str] = (),
     previous: dict[str, Keys] | None = None,
 ) -> tuple[str, list[str]]:
@@ -182,8 +183,9 @@ def update_site(
 
     `previous` has the tags of the class that the site runs. Without it, every key in the site counts as edited.
 
-    With `overwrite`, every key that the class sets is replaced. Otherwise, an existing entry of one of the `value_actions` does not gain
-    `parameters`, because a site below feature level 3 refuses that key.
+    With `overwrite`, every key that the class sets is replaced. With `overwrite_changed`, only those that differ from `previous` are.
+    Without `overwrite`, an existing entry of one of the `value_actions` does not gain `parameters`, because a site below feature level 3
+    refuses that key.
     """
     previous = previous or {}
     intended, notes = tomllib.loads(text), []
@@ -206,7 +208,11 @@ def update_site(
         merged = dict(in_class)
         for key in in_site:
             is_replaced = key in in_class and (overwrite or key in CLASS_KEYS)
-            if (key in in_class or key in before) and not is_replaced:
+            if is_replaced or (key not in in_class and key not in before):
+                continue
+            if overwrite_changed:
+                merged[key] = in_site[key] if in_class.get(key) == before.get(key) else in_class.get(key)
+            else:
                 merged[key], note = _merged(prefix + key, key, in_site[key], in_class.get(key), before.get(key))
                 notes.extend([note] if note else [])
         return merged
