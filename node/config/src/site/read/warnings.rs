@@ -1,8 +1,9 @@
 //! Finds device settings that are valid but rarely intended. The warnings are for the author of the site file. Nodes do not check them.
 
 use labkeeper_expression::{Expression, Formula};
+use labkeeper_model::msg;
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, Fencing, InterlockSpec, Problem, Severity, SiteSpec, TagSpec, ValueType, WriteFunctions,
+    Access, ActionSpec, AlarmKind, DeviceSpec, Fencing, InterlockSpec, Problem, Severity, SiteSpec, TagSpec, ValueType, WriteFunctions,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +15,7 @@ const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Returns the warnings about the device settings of a site.
 pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
-    let mut problems = vec![];
+    let mut problems = powers(site);
     let mut warn = |path: &[&str], message: &str, remedy: &str| {
         let path = ["devices"].iter().chain(path).map(|key| (*key).to_owned()).collect();
         problems.push(Problem { severity: Severity::Warning, path, message: message.into(), remedy: remedy.into() });
@@ -56,6 +57,36 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             let message =
                 format!("a new owner must see this counter change, so a takeover can leave the tags stale for {gap:?}, which {effect}");
             warn(&[device.as_str(), "alive", "changes_within"], &message, "use a faster counter, or lengthen the interlock's max_age");
+        }
+    }
+    problems
+}
+
+/// Finds expressions such as `10^2`. It is valid, but means 10 in the unit `^2`.
+fn powers(site: &SiteSpec) -> Vec<Problem> {
+    let mut problems = vec![];
+    let mut check = |path: &[&str], expression: &str| {
+        let mut unquoted = expression.split(['"', '\'']).step_by(2);
+        if unquoted.any(|code| code.split('^').rev().skip(1).any(|before| before.trim_end().ends_with(|c: char| c.is_ascii_digit()))) {
+            let path = path.iter().map(|key| (*key).to_owned()).collect();
+            problems.push(Problem { severity: Severity::Warning, path, message: msg!(no_power_operator), remedy: msg!(use_pow) });
+        }
+    };
+    for (name, condition) in &site.conditions {
+        check(&["conditions", name.as_str(), "expr"], &condition.expr);
+    }
+    for (name, interlock) in &site.interlocks {
+        check(&["interlocks", name.as_str(), "require"], &interlock.require);
+    }
+    for (path, _, tag) in site.tags() {
+        check(&["devices", path.device(), "tags", path.tag(), "expr"], tag.source.expression().unwrap_or_default());
+        for (index, alarm) in tag.alarms.iter().enumerate() {
+            if let AlarmKind::Expression { source } = &alarm.kind {
+                check(&["devices", path.device(), "tags", path.tag(), "alarms", &index.to_string(), "expr"], source);
+            }
+            if let Some(source) = &alarm.suppress_when {
+                check(&["devices", path.device(), "tags", path.tag(), "alarms", &index.to_string(), "suppress_when"], source);
+            }
         }
     }
     problems
