@@ -48,17 +48,19 @@ test('shows the leader, the nodes and each node’s segments', async ({ lab }) =
   }).toPass();
 });
 
-test('the script is served compressed, for slow links', async ({ lab }) => {
+test('the scripts are served compressed, for slow links', async ({ lab }) => {
   test.skip(isMock, 'the mock does not compress');
   await lab.open(nodeUrls()[0] as string);
-  const compressionRatios = await lab.page.evaluate(() => {
-    const resources = performance.getEntriesByType('resource') as PerformanceResourceTiming[];
-    return resources
-      .filter(({ name }) => name.endsWith('.js'))
-      .map(({ encodedBodySize, decodedBodySize }) => encodedBodySize / decodedBodySize);
-  });
-  expect(compressionRatios).toHaveLength(1);
-  expect(compressionRatios[0]).toBeLessThan(0.5);
+  const compressionRatios = () =>
+    lab.page.evaluate(() => {
+      const resources = performance.getEntriesByType('resource') as PerformanceResourceTiming[];
+      return resources
+        .filter(({ name }) => name.endsWith('.js'))
+        .map(({ encodedBodySize, decodedBodySize }) => encodedBodySize / decodedBodySize);
+    });
+  // The script of the editors follows the first values.
+  await expect.poll(compressionRatios).toHaveLength(2);
+  expect(Math.max(...(await compressionRatios()))).toBeLessThan(0.5);
 });
 
 test('a follower’s page is as live as the leader’s', async ({ lab }) => {
