@@ -287,7 +287,7 @@ test.describe('on a phone', () => {
         await expect(card.getByTestId('ramp')).toContainText('1.500 °C/min');
       },
     );
-    await expect(card.getByRole('button')).toHaveText(['Hold', 'Stop']);
+    await expect(card.getByRole('button')).toHaveText(['Hold', 'Stop here']);
     await card.getByRole('button', { name: 'Hold' }).click();
     await expect(card.getByTestId('ramp')).toContainText('Held by operator');
     await card.getByRole('button', { name: 'Stop' }).click();

@@ -87,4 +87,11 @@
     justify-content: space-between;
     gap: 6px 12px;
   }
+  /* The five tabs fit on one line of a phone. */
+  @media (max-width: 499px) {
+    .bar :global([role='group'] button) {
+      padding-inline: 4px;
+      font-size: 13px;
+    }
+  }
 </style>

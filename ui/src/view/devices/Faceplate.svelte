@@ -209,4 +209,14 @@
       order: 1;
     }
   }
+  @media (max-width: 499px) {
+    .links {
+      flex: 1;
+      justify-content: space-between;
+      gap: 0;
+    }
+    .links > :global(a.button) {
+      padding-inline: 3px;
+    }
+  }
 </style>

@@ -12,22 +12,31 @@
     page: AppState;
     /** Sorted worst first. */
     alarms: readonly AlarmStatus[];
+    /** Whether the page shows the most urgent alarm elsewhere. */
+    isRest: boolean;
     /** Maximum number of rows. */
     limit: number;
   }
-  let { page, alarms, limit }: Props = $props();
+  let { page, alarms, isRest, limit }: Props = $props();
 
   const { query } = $derived(page.alarms);
   const shelved = $derived(page.alarms.all.filter(({ shelf }) => shelf));
-  const title = $derived(query.data === undefined ? 'Alarms' : alarms.length > 0 ? 'Active alarms' : 'No active alarms');
+  const title = $derived.by(() => {
+    if (query.data === undefined) return 'Alarms';
+    if (isRest) return alarms.length > 0 ? 'Other active alarms' : 'No other active alarms';
+    return alarms.length > 0 ? 'Active alarms' : 'No active alarms';
+  });
 </script>
 
-<Panel {title} subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}>
+<Panel
+  title={isRest ? 'Other active alarms' : title}
+  subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}
+>
   {#if query.data === undefined}
     <p class="quiet">{query.error ? 'Unknown. Retrying.' : 'Loading …'}</p>
   {:else if alarms.length > 0}
     <AlarmTable {page} {alarms} {limit} />
-  {:else}
+  {:else if !isRest}
     {#each shelved as { alarm, shelf } (alarm)}
       {@const { displayName, source } = describeAlarm(alarm, page.config.site)}
       <p>

@@ -11,7 +11,8 @@
   import PausedWork from './PausedWork.svelte';
   import { statusOf } from './status';
 
-  let { page }: { page: AppState } = $props();
+  /** `onalarm` receives the name of the alarm that the banner describes, or an empty string. */
+  let { page, onalarm }: { page: AppState; onalarm?: (alarm: string) => void } = $props();
 
   const control = $derived(page.holders.query);
   $effect(() => (page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined));
@@ -33,6 +34,7 @@
   });
   const alarm = $derived(page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined);
   const alarmName = $derived(status.alarm?.alarm ?? '');
+  $effect(() => onalarm?.(alarmName));
   const target = $derived(status.target);
   const hasPausedWork = $derived(page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote);
   let showsPausedWork = $state(false);

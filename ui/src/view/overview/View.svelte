@@ -36,6 +36,9 @@
   const site = $derived(page.config.site);
   const segments = $derived(page.site.cluster?.segments ?? []);
   const alarms = $derived(worstFirst(page.alarms.all));
+  let bannerAlarm = $state('');
+  /** On a phone, the list is right below the banner, so it does not repeat the banner's alarm. */
+  const listed = $derived(phone.current ? alarms.filter(({ alarm }) => alarm !== bannerAlarm) : alarms);
   const segmentsWithTags = $derived(
     segments.map((segment) => ({
       segment,
@@ -83,7 +86,7 @@
 {#if isEmpty}
   <EmptyState {page} />
 {:else}
-  <StatusBanner {page} />
+  <StatusBanner {page} onalarm={(alarm) => (bannerAlarm = alarm)} />
   <div class="above" class:phone={phone.current} {@attach isReviewing && steadyHeight}>
     <Missed {page} />
     {#if page.replayMs === undefined && !page.access.isRemote}<Running {page} />{/if}
@@ -102,7 +105,9 @@
     </div>
   </div>
   <div class="below">
-    <div class="alarms" {@attach isReviewing && steadyHeight}><ActiveAlarms {page} {alarms} limit={ALARMS_MAX} /></div>
+    <div class="alarms" {@attach isReviewing && steadyHeight}>
+      <ActiveAlarms {page} alarms={listed} isRest={listed.length < alarms.length} limit={ALARMS_MAX} />
+    </div>
     {#if !phone.current}
       <aside aria-label={shown ? 'Selected tag' : 'Recent activity'}>
         {#if shown}
