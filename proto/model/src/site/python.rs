@@ -117,8 +117,8 @@ fn link_setting(device: &DeviceSpec) -> Setting {
     if matches!(link, PythonLink::Own | PythonLink::None) {
         return Setting::word(link.as_str());
     }
-    let separator = if link_options.is_empty() { "" } else { "?" };
-    Setting::Word(format!("{}://{}{separator}{link_options}", link.as_str(), device.address))
+    let location = format!("{}://{}", link.as_str(), device.address);
+    Setting::Word(if link_options.is_empty() { location } else { location + "?" + link_options })
 }
 
 fn set_link(device: &mut DeviceSpec, setting: Setting) {
