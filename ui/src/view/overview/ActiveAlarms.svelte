@@ -28,10 +28,7 @@
   });
 </script>
 
-<Panel
-  title={isRest ? 'Other active alarms' : title}
-  subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}
->
+<Panel {title} subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}>
   {#if query.data === undefined}
     <p class="quiet">{query.error ? 'Unknown. Retrying.' : 'Loading …'}</p>
   {:else if alarms.length > 0}
