@@ -345,7 +345,7 @@ def test_long_setter_cleans_up_once_a_broken_link_works_again(stack):
     bench.open()
     bench._call(20, write={"tag": "field", "value": {"number": 1}})
     bench.cut()
-    with pytest.raises(OSError, match="closed|Broken pipe"):
+    with pytest.raises(OSError, match=r"closed|Broken pipe"):
         bench.read("volts")
     assert "opened again" in bench.read("field_progress")
     bench.read("volts")

@@ -15,9 +15,7 @@ def connect_error(address: tuple[str, int]) -> int:
 
 
 @pytest.mark.parametrize("switch", SUBNETS)
-def test_unplugged_machine_is_silent_until_the_repair(
-    plant: Plant, switch: Switch
-) -> None:
+def test_unplugged_machine_is_silent_until_the_repair(plant: Plant, switch: Switch) -> None:
     machine = plant.machines["lab-a"]
     closed_port = machine.addresses[switch], 1
     machine.pull(switch)
@@ -25,8 +23,4 @@ def test_unplugged_machine_is_silent_until_the_repair(
         socket.create_connection(closed_port, 0.3)
     machine.repair()
     # The address resolution that began without the cable can still fail.
-    expect(
-        "the machine responds",
-        lambda: connect_error(closed_port),
-        lambda error: error == errno.ECONNREFUSED,
-    )
+    expect("the machine responds", lambda: connect_error(closed_port), lambda error: error == errno.ECONNREFUSED)

@@ -11,11 +11,7 @@ from rules import RULES
 from rules.check import Check, Placement, run
 
 CASES = [
-    pytest.param(
-        placement,
-        check,
-        id=f"{placement.name.lower()}-{rule.__name__.removeprefix('rules.')}-{check.body.__name__}",
-    )
+    pytest.param(placement, check, id=f"{placement.name.lower()}-{rule.__name__.removeprefix('rules.')}-{check.body.__name__}")
     for placement in Placement
     for ends_site in (False, True)
     for rule, checks in RULES.items()
@@ -39,12 +35,7 @@ class Sites:
             self.close()
             node_count, plc_home = placement.value
             directory = self._directories.mktemp(placement.name.lower())
-            self._running[placement] = Site(
-                self._plant,
-                directory,
-                node_count,
-                configuration.standard(self._plant, plc_home),
-            )
+            self._running[placement] = Site(self._plant, directory, node_count, configuration.standard(self._plant, plc_home))
             self._running[placement].start()
         return self._running[placement]
 
@@ -64,13 +55,8 @@ def test_rule(sites: Sites, placement: Placement, check: Check) -> None:
     try:
         site = sites.get(placement)
         if failures := run(check, site):
-            reasons = "".join(
-                f"\n{name}: {reason}" for name, reason in failures.items()
-            )
-            pytest.fail(
-                f"{', '.join(failures)}: {check.body.__doc__}{reasons}\nThe logs are in {site.dir}",
-                pytrace=False,
-            )
+            reasons = "".join(f"\n{name}: {reason}" for name, reason in failures.items())
+            pytest.fail(f"{', '.join(failures)}: {check.body.__doc__}{reasons}\nThe logs are in {site.dir}", pytrace=False)
     except BaseException:
         # The remains of a failure must not fail the next check.
         sites.close()

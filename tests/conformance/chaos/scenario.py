@@ -36,13 +36,8 @@ def draw(seed: int) -> Scenario:
         return round(rng.uniform(earliest_s, latest_s), 2)
 
     # A takeover follows its fault by two to three seconds, so the other steps fall before, into and after it.
-    steps = [
-        Step(between(0.5, 1), OWNER_FAULTS[seed % len(OWNER_FAULTS)], "lab-a"),
-        Step(between(0, 4), "open doors"),
-    ]
-    steps += [
-        Step(between(0, 4), edit) for edit in rng.sample(EDITS, rng.randint(1, 2))
-    ]
+    steps = [Step(between(0.5, 1), OWNER_FAULTS[seed % len(OWNER_FAULTS)], "lab-a"), Step(between(0, 4), "open doors")]
+    steps += [Step(between(0, 4), edit) for edit in rng.sample(EDITS, rng.randint(1, 2))]
     if fault := rng.choice([None, None, None, "field", "kill", "freeze"]):
         steps.append(Step(start := between(0, 3.5), fault, standby))
         if fault != "field":

@@ -38,48 +38,18 @@ class Driver:
 
 
 def _python(title: str, link: str, *lacks: Lacks) -> Driver:
-    return Driver(
-        title,
-        "python",
-        text.serve_line,
-        lambda _: {},
-        {Lacks.BUSY, Lacks.DISABLED, *lacks},
-        link=link,
-    )
+    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, *lacks}, link=link)
 
 
 POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES}
 DRIVERS = [
     Driver("Modbus TCP", "modbus-tcp", modbus.serve_tcp, modbus.source, POLLED),
     Driver("Modbus RTU", "modbus-rtu", modbus.serve_rtu, modbus.source, POLLED),
-    Driver(
-        "SCPI",
-        "scpi",
-        text.serve_scpi,
-        text.source,
-        POLLED | {Lacks.BUSY},
-        text.SCPI_KEYS,
-    ),
-    Driver(
-        "Line",
-        "line",
-        text.serve_line,
-        text.source,
-        POLLED | {Lacks.BUSY},
-        text.LINE_KEYS,
-    ),
-    Driver(
-        "MQTT", "mqtt", mqtt.serve, mqtt.source, {Lacks.CODE, Lacks.BUSY}, mqtt.KEYS
-    ),
+    Driver("SCPI", "scpi", text.serve_scpi, text.source, POLLED | {Lacks.BUSY}, text.SCPI_KEYS),
+    Driver("Line", "line", text.serve_line, text.source, POLLED | {Lacks.BUSY}, text.LINE_KEYS),
+    Driver("MQTT", "mqtt", mqtt.serve, mqtt.source, {Lacks.CODE, Lacks.BUSY}, mqtt.KEYS),
     Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY}),
-    Driver(
-        "OPC UA",
-        "opcua",
-        opcua.serve,
-        opcua.source,
-        {Lacks.CODE, Lacks.BUSY},
-        opcua.KEYS,
-    ),
+    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY}, opcua.KEYS),
     Driver("SECoP", "secop", secop.serve, secop.source, {Lacks.CODE}, secop.KEYS),
     _python("Python, node's link", "tcp"),
     _python("Python, VISA", "visa", Lacks.ADDRESS),

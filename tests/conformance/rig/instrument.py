@@ -71,11 +71,7 @@ class Instrument:
 
     def read(self, name: str) -> float | None:
         with self.lock:
-            return (
-                None
-                if self.faults.get(name) is Fault.UNREADABLE
-                else self._glitches.pop(name, self.values[name])
-            )
+            return None if self.faults.get(name) is Fault.UNREADABLE else self._glitches.pop(name, self.values[name])
 
     def write(self, name: str, value: float) -> None:
         with self.lock:
@@ -121,23 +117,14 @@ class Instrument:
     def inject(self, **faults: Fault | None) -> None:
         with self.lock:
             self.faults |= faults
-            self.set(
-                **{name: self.values[name] for name in faults if name in self.values}
-            )
+            self.set(**{name: self.values[name] for name in faults if name in self.values})
 
     def reset(self) -> None:
         """Clears the faults, and restores the inputs. The outputs keep their values."""
         with self.lock:
             self.faults.clear()
             self._glitches.clear()
-            self.set(
-                **self.values
-                | {name: self.initial[name] for name in ("sensor", "done", "running")}
-            )
+            self.set(**self.values | {name: self.initial[name] for name in ("sensor", "done", "running")})
 
     def written(self, name: str, since: float = 0) -> list[float]:
-        return [
-            write.value
-            for write in self.writes
-            if write.name == name and write.time >= since
-        ]
+        return [write.value for write in self.writes if write.name == name and write.time >= since]

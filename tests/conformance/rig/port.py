@@ -32,12 +32,8 @@ class Port:
         """Returns the connection of the latest request."""
         return max(self.connections, key=lambda connection: connection.last_request)
 
-    async def _serve(
-        self, requests: asyncio.StreamReader, client: asyncio.StreamWriter
-    ) -> None:
-        self.connections.append(
-            connection := Connection((client.get_extra_info("peername") or "?")[0])
-        )
+    async def _serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        self.connections.append(connection := Connection((client.get_extra_info("peername") or "?")[0]))
         responses, server = await asyncio.open_connection("127.0.0.1", self.number)
         responding = asyncio.create_task(self._respond(responses, client))
         try:
@@ -51,9 +47,7 @@ class Port:
         server.close()
         client.close()
 
-    async def _respond(
-        self, responses: asyncio.StreamReader, client: asyncio.StreamWriter
-    ) -> None:
+    async def _respond(self, responses: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
             while data := await responses.read(1 << 16):
                 while self.holds_responses:

@@ -25,21 +25,11 @@ LEASE_S = 1.5 if IS_TIMED else 10
 class Node:
     def __init__(self, name: str, plant: Plant, directory: Path) -> None:
         self.name, self.machine, self.dir = name, plant.machines[name], directory / name
-        self.grpc, self.http = (
-            f"{self.machine.addresses['lan']}:{port}" for port in (7600, 7680)
-        )
-        keys: Keys = {
-            "node": {"name": name, "data_dir": "data", "reach": ["*"]},
-            "listen": {"grpc": self.grpc, "http": self.http},
-        }
+        self.grpc, self.http = (f"{self.machine.addresses['lan']}:{port}" for port in (7600, 7680))
+        keys: Keys = {"node": {"name": name, "data_dir": "data", "reach": ["*"]}, "listen": {"grpc": self.grpc, "http": self.http}}
         keys["drivers"] = {"dir": str(plant.installed)}
         if not IS_TIMED:
-            keys["timing"] = {
-                "lease": f"{LEASE_S}s",
-                "renew": "1s",
-                "heartbeat": "250ms",
-                "election_timeout": ["2s", "3s"],
-            }
+            keys["timing"] = {"lease": f"{LEASE_S}s", "renew": "1s", "heartbeat": "250ms", "election_timeout": ["2s", "3s"]}
             # The safe values before the end of a lease must start within one `write_timeout`.
             keys["timing"] |= {"write_timeout": "2s", "guard": "2500ms"}
         self.dir.mkdir()
@@ -48,44 +38,25 @@ class Node:
 
     def start(self) -> None:
         with (self.dir / "log").open("a") as log:
-            command = [
-                *self.machine.enter,
-                PROGRAM,
-                "node",
-                "--config",
-                self.dir / "node.toml",
-            ]
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+            command = [*self.machine.enter, PROGRAM, "node", "--config", self.dir / "node.toml"]
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
 
     def get(self, route: str) -> Keys:
-        return expect(
-            f"{self.name} responds to {route}",
-            lambda: self.call(route),
-            lambda response: "failure" not in response,
-        )
+        return expect(f"{self.name} responds to {route}", lambda: self.call(route), lambda response: "failure" not in response)
 
     def call(self, route: str, body: Keys | None = None) -> Keys:
         """Returns the response, or else its error under the key `failure`."""
         connection = HTTPConnection(self.http, timeout=DEADLINE_S)
         try:
             connection.request(
-                "POST" if body else "GET",
-                f"/api/v1/{route}",
-                body and json.dumps(body),
-                {"content-type": "application/json"},
+                "POST" if body else "GET", f"/api/v1/{route}", body and json.dumps(body), {"content-type": "application/json"}
             )
             response = connection.getresponse()
-            return (
-                json.load(response)
-                if response.status == 200
-                else {"failure": response.read().decode(), "status": response.status}
-            )
+            return json.load(response) if response.status == 200 else {"failure": response.read().decode(), "status": response.status}
         except (OSError, HTTPException) as error:
             return {"failure": repr(error), "status": 503}
         finally:
@@ -95,81 +66,43 @@ class Node:
 class Site:
     """Clients use the node `entry`. `draft` is the configuration that `plan` and `apply` send."""
 
-    def __init__(
-        self, plant: Plant, directory: Path, node_count: int, configuration: Keys
-    ) -> None:
+    def __init__(self, plant: Plant, directory: Path, node_count: int, configuration: Keys) -> None:
         self.plant, self.dir, self.standard = plant, directory, configuration
         self.draft, self._applied = copy.deepcopy(configuration), ""
         self._locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._responses: dict[str, tuple[float, Keys]] = {}
         plant.prepare_for_site(directory)
-        self.nodes = {
-            name: Node(name, plant, directory)
-            for name in list(plant.machines)[:node_count]
-        }
+        self.nodes = {name: Node(name, plant, directory) for name in list(plant.machines)[:node_count]}
         self.entry = list(self.nodes.values())[-1]
 
     def start(self, leader: str = "") -> None:
         first = self.nodes.get(leader, self.entry)
         for node in sorted(self.nodes.values(), key=lambda node: node is not first):
             node.get("cluster")
-            self.must(
-                "cluster",
-                *(["init"] if node is first else ["join", "--to", first.grpc]),
-                "--endpoint",
-                node.grpc,
-            )
+            self.must("cluster", *(["init"] if node is first else ["join", "--to", first.grpc]), "--endpoint", node.grpc)
         self.expect_sessions()
         self.apply()
-        expect(
-            "each segment is at its home",
-            self.displaced_segments,
-            lambda names: not names,
-        )
+        expect("each segment is at its home", self.displaced_segments, lambda names: not names)
 
     def expect_sessions(self) -> None:
         def ready_nodes() -> list[str]:
-            return [
-                node["name"]
-                for node in self.view("cluster").get("nodes", ())
-                if node.get("session", {}).get("alive")
-            ]
+            return [node["name"] for node in self.view("cluster").get("nodes", ()) if node.get("session", {}).get("alive")]
 
-        expect(
-            "all nodes have a lease",
-            ready_nodes,
-            lambda names: len(names) == len(self.nodes),
-        )
+        expect("all nodes have a lease", ready_nodes, lambda names: len(names) == len(self.nodes))
 
     def displaced_segments(self) -> list[str]:
-        owners = {
-            row["name"]: row.get("owner")
-            for row in self.view("cluster").get("segments", ())
-            if not row.get("successor")
-        }
-        return [
-            name
-            for name, keys in self.standard["segments"].items()
-            if owners.get(name) != keys["home"]
-        ]
+        owners = {row["name"]: row.get("owner") for row in self.view("cluster").get("segments", ()) if not row.get("successor")}
+        return [name for name, keys in self.standard["segments"].items() if owners.get(name) != keys["home"]]
 
     def close(self) -> None:
         for node in self.nodes.values():
             node.kill()
         self.plant.repair()
 
-    def cli(
-        self, *arguments: object, timeout_s: float = DEADLINE_S
-    ) -> subprocess.CompletedProcess[str]:
-        env = {
-            "PATH": os.environ["PATH"],
-            "LABKEEPER_ENDPOINTS": self.entry.grpc,
-            "LABKEEPER_CREDENTIALS": str(self.dir / "credentials"),
-        }
+    def cli(self, *arguments: object, timeout_s: float = DEADLINE_S) -> subprocess.CompletedProcess[str]:
+        env = {"PATH": os.environ["PATH"], "LABKEEPER_ENDPOINTS": self.entry.grpc, "LABKEEPER_CREDENTIALS": str(self.dir / "credentials")}
         command = [PROGRAM, "--timeout", f"{timeout_s}s", *map(str, arguments)]
-        return subprocess.run(
-            command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True
-        )
+        return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True)
 
     def must(self, *arguments: object) -> str:
         result = self.cli(*arguments)
@@ -185,11 +118,7 @@ class Site:
             (self.dir / "site.toml").write_text(text)
             # The outcome is unknown if the leader fails meanwhile.
             apply = partial(self.cli, "site", "apply", self.dir / "site.toml", "--yes")
-            expect(
-                "the configuration is applied",
-                apply,
-                lambda result: result.returncode == 0,
-            )
+            expect("the configuration is applied", apply, lambda result: result.returncode == 0)
             self._applied = text
 
     def restore(self) -> None:
@@ -212,9 +141,7 @@ class Site:
             return self._responses[route][1]
 
     def row(self, route: str, table: str, key: str, value: str) -> Keys:
-        return next(
-            (row for row in self.view(route).get(table, ()) if row[key] == value), {}
-        )
+        return next((row for row in self.view(route).get(table, ()) if row[key] == value), {})
 
     def alarm(self, name: str) -> Keys:
         return self.row("alarms", "alarms", "alarm", name)
@@ -222,16 +149,7 @@ class Site:
     def expect_alarm(self, name: str, *, active: bool = True) -> Keys:
         # Earlier checks can have raised the alarm so often that its reports are delayed, or that it stays active as chattering.
         state, extra_s = ("raised", 68) if active else ("cleared", 136)
-        return expect(
-            f"{name} is {state}",
-            lambda: self.alarm(name),
-            lambda alarm: alarm.get("active", False) == active,
-            extra_s=extra_s,
-        )
+        return expect(f"{name} is {state}", lambda: self.alarm(name), lambda alarm: alarm.get("active", False) == active, extra_s=extra_s)
 
     def expect_interlock(self, name: str, state: str) -> None:
-        expect(
-            f"{name} is {state}",
-            lambda: self.row("interlocks", "interlocks", "name", name),
-            lambda row: row.get("state") == state,
-        )
+        expect(f"{name} is {state}", lambda: self.row("interlocks", "interlocks", "name", name), lambda row: row.get("state") == state)

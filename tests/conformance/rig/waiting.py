@@ -16,19 +16,11 @@ IS_TIMED = bool(os.environ.get("LABKEEPER_TIMED"))
 COMMIT_S = 10
 
 
-def expect(
-    description: str,
-    observe: Callable[[], T],
-    holds: Callable[[T], object] = bool,
-    *,
-    extra_s: float = 0,
-) -> T:
+def expect(description: str, observe: Callable[[], T], holds: Callable[[T], object] = bool, *, extra_s: float = 0) -> T:
     """Returns the first observation that holds. `extra_s` extends the deadline by a long delay of the product."""
     end = time.monotonic() + DEADLINE_S + extra_s
     while not holds(seen := observe()):
         if time.monotonic() > end:
-            raise AssertionError(
-                f"timed out waiting until {description}; last seen: {seen!r:.700}"
-            )
+            raise AssertionError(f"timed out waiting until {description}; last seen: {seen!r:.700}")
         time.sleep(0.05)
     return seen

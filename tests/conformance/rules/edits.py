@@ -22,14 +22,10 @@ def other_device(device: Device) -> Steps:
     """A device keeps its connection and its move when another device joins its segment"""
     site, move = device.site, device.start_move()
     connection = device.port.current()
-    site.draft["devices"][f"spare-{device.name}"] = spare_device(
-        site.plant, device.name
-    )
+    site.draft["devices"][f"spare-{device.name}"] = spare_device(site.plant, device.name)
     assert device.name not in (yield lambda: _interrupted(site))
     yield site.apply
-    device.expect_reading(
-        f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"]
-    )
+    device.expect_reading(f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"])
     device.instrument.end_move()
     move.expect("verified")
     assert not connection.end, connection
@@ -43,9 +39,7 @@ def shared_connection(device: Device) -> Steps:
     # This name comes first, so the device's index on its bus changes.
     twin = f"a-{device.name}"
     keys = {key: value for key, value in device.keys.items() if key != "alive"}
-    site.draft["devices"][twin] = keys | {
-        "tags": {"sensor": device.keys["tags"]["sensor"]}
-    }
+    site.draft["devices"][twin] = keys | {"tags": {"sensor": device.keys["tags"]["sensor"]}}
     yield site.apply
     device.expect_reading(f"{device.name}/{twin}/sensor", VARIABLES["sensor"])
     device.set("trim")
@@ -65,11 +59,7 @@ def changed_device(device: Device) -> Steps:
     connection, began = device.port.current(), time.time()
     # Nothing listens at the new address.
     unused = f"{device.port.address.partition(':')[0]}:{device.port.number + 200}"
-    device.keys.update(
-        {"link": f"tcp://{unused}", "settings": {}}
-        if device.driver.link
-        else {"address": unused}
-    )
+    device.keys.update({"link": f"tcp://{unused}", "settings": {}} if device.driver.link else {"address": unused})
     assert device.name in (yield lambda: _interrupted(device.site))
     yield device.site.apply
     expect("the connection has ended", lambda: connection.end)
@@ -84,21 +74,13 @@ def running_action(device: Device) -> Steps:
     """A long action survives an edit of another device. An edit of its own device runs its cleanup, and then `close`"""
     site, action = device.site, device.send("bake")
     device.expect_write("heater", action.sent)
-    site.draft["devices"][f"spare-{device.name}"] = spare_device(
-        site.plant, device.name
-    )
+    site.draft["devices"][f"spare-{device.name}"] = spare_device(site.plant, device.name)
     yield site.apply
-    device.expect_reading(
-        f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"]
-    )
+    device.expect_reading(f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"])
     device.expect_write("heater", time.time())
     assert action.refresh().is_open, action
     device.keys["timeout"] = f"{TIMEOUT_S + 1}s"
     yield site.apply
     device.expect_write("local", action.sent)
-    assert [
-        write.name
-        for write in device.instrument.writes
-        if write.time > action.sent and write.name != "heater"
-    ] == ["cleanup", "local"]
+    assert [write.name for write in device.instrument.writes if write.time > action.sent and write.name != "heater"] == ["cleanup", "local"]
     action.expect("cancelled", "unknown")

@@ -18,9 +18,7 @@ def pulled_cable(device: Device) -> Steps:
     device.set("trim")
     # Only a timed run has the default `max_age`.
     device.await_polls(2)
-    assert not device.plc.written(device.valve, began), (
-        "the neighbour's interlock has tripped"
-    )
+    assert not device.plc.written(device.valve, began), "the neighbour's interlock has tripped"
 
 
 @check(ONE_OWNER, full=CLUSTERS, unless=Lacks.ADDRESS)
@@ -30,9 +28,7 @@ def standbys_without_path(device: Device) -> Steps:
     site.expect_alarm(alarm, active=False)
     device.set("trim")
     connection = device.port.current()
-    yield lambda: [
-        site.nodes[name].machine.pull("field") for name in ("lab-b", "lab-c")
-    ]
+    yield lambda: [site.nodes[name].machine.pull("field") for name in ("lab-b", "lab-c")]
     site.expect_alarm(alarm)
     assert not connection.end, connection
     result = yield lambda: site.cli("cluster", "drain", "lab-a")

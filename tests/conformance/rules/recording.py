@@ -23,11 +23,7 @@ class Recorded(NamedTuple):
 
 def _recorded(device: Device, tag: str) -> Recorded:
     history = json.loads(device.site.must("history", device.path(tag), "--json"))
-    counts = [
-        gap["why"].removesuffix(" samples of this tag").split()[-1]
-        for gap in history["gaps"]
-        if gap["reason"] == "overload"
-    ]
+    counts = [gap["why"].removesuffix(" samples of this tag").split()[-1] for gap in history["gaps"] if gap["reason"] == "overload"]
     values = {row["value"] for run in history["stretches"] for row in run["rows"]}
     return Recorded(sum(int(count) for count in counts if count.isdigit()), values)
 
@@ -59,11 +55,7 @@ def _push(device: Device, tag: str, count: int) -> set[float]:
 def single_reading(device: Device) -> None:
     """A value in a single response or update is in the history"""
     device.instrument.glitch("sensor", value := -0.5 - new_value())
-    expect(
-        f"the history has {value}",
-        lambda: _recorded(device, "sensor"),
-        lambda recorded: value in recorded.values,
-    )
+    expect(f"the history has {value}", lambda: _recorded(device, "sensor"), lambda recorded: value in recorded.values)
 
 
 @check(SEPARATE_OWNERS, unless=Lacks.PUSHES)
@@ -73,11 +65,7 @@ def burst(device: Device) -> Steps:
     yield device.site.apply
     device.expect_ready()
     sent = _push(device, tag, BURST)
-    expect(
-        "no change is missing",
-        lambda: sent - _recorded(device, tag).values,
-        lambda missing: not missing,
-    )
+    expect("no change is missing", lambda: sent - _recorded(device, tag).values, lambda missing: not missing)
 
 
 @check(ONE_NODE, unless=Lacks.PUSHES)
@@ -91,11 +79,7 @@ def flood(device: Device) -> Steps:
     with _flooding:
         sent = _push(device, tag, FLOOD)
         device.await_polls(1)
-    recorded = expect(
-        "each change is recorded or counted",
-        lambda: _recorded(device, tag),
-        lambda now: len(sent - now.values) <= now.lost,
-    )
+    recorded = expect("each change is recorded or counted", lambda: _recorded(device, tag), lambda now: len(sent - now.values) <= now.lost)
     # On a busy host, a server can be so slow that the history keeps everything.
     if recorded.lost:
         device.site.expect_alarm(f"system/samples-lost/{device.name}")

@@ -66,9 +66,7 @@ def queued_commands(device: Device) -> None:
     device.set("heater")
     held = len(device.instrument.writes)
     device.port.holds_responses = True
-    queued = [device.send("pulse") for _ in range(4)] + [
-        device.send("heater", new_value())
-    ]
+    queued = [device.send("pulse") for _ in range(4)] + [device.send("heater", new_value())]
     device.trip()
     released = len(device.instrument.writes)
     device.port.holds_responses = False
@@ -77,9 +75,7 @@ def queued_commands(device: Device) -> None:
         command.outcome()
     writes = [(write.name, write.value) for write in device.instrument.writes]
     # Only the first safe value counts. It can precede the release, and is repeated if its response is late.
-    assert (
-        writes[released : writes.index(("heater", 0), held)].count(("pulse", 1)) <= 1
-    ), writes[held:]
+    assert writes[released : writes.index(("heater", 0), held)].count(("pulse", 1)) <= 1, writes[held:]
     assert ("heater", queued[-1].value) not in writes[released:], writes[held:]
 
 
@@ -109,11 +105,7 @@ def quarantined_by_user(device: Device) -> None:
     device.set("heater")
     bus = device.bus_task()
     device.site.must("tree", "quarantine", bus)
-    expect(
-        "the driver is quarantined",
-        lambda: device.reading("sensor"),
-        lambda seen: seen.quality == "bad_quarantined",
-    )
+    expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined")
     device.trip()
     device.expect_state(power=0)
     device.site.must("tree", "release", bus)
@@ -125,12 +117,7 @@ def quarantined_driver(device: Device) -> Steps:
     """It arrives although the driver is quarantined after its crashes"""
     device.set("heater")
     device.instrument.inject(sensor=Fault.CRASHES_DRIVER)
-    expect(
-        "the driver is quarantined",
-        lambda: device.reading("sensor"),
-        lambda seen: seen.quality == "bad_quarantined",
-        extra_s=120,
-    )
+    expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined", extra_s=120)
     device.trip()
     device.expect_state(power=0)
     # An edit ends the quarantine.
@@ -152,8 +139,4 @@ def lost_lease(device: Device) -> Steps:
     device.expect_state(power=0)
     yield site.plant.repair
     site.expect_alarm(f"system/lease-loss/{device.name}")
-    expect(
-        "the write is audited",
-        lambda: site.view(audit),
-        lambda response: "heater" in str(response.get("entries")),
-    )
+    expect("the write is audited", lambda: site.view(audit), lambda response: "heater" in str(response.get("entries")))

@@ -27,9 +27,7 @@ def ramp(device: Device) -> None:
     with labkeeper.connect(device.site.entry.grpc, actor="ann", timeout=60) as lab:
         lab.stop(device.path("target"))
     device.await_polls()
-    writes = [
-        write.name for write in device.instrument.writes if write.time > command.sent
-    ]
+    writes = [write.name for write in device.instrument.writes if write.time > command.sent]
     assert "halt" in writes and "target" not in writes[writes.index("halt") :], writes
 
 
@@ -59,11 +57,7 @@ def long_setter(device: Device) -> None:
         assert command.outcome() != "verified"
         device.expect_write("halt", command.sent)
         device.await_polls(2)
-        writes = [
-            write.name
-            for write in device.instrument.writes
-            if write.time > command.sent
-        ]
+        writes = [write.name for write in device.instrument.writes if write.time > command.sent]
         assert "creep" not in writes[writes.index("halt") :], writes
 
 

@@ -39,9 +39,7 @@ def lease(device: Device) -> Steps:
     # The instrument logs a write a little after it was sent.
     end = time.time() + LEASE_S + TIMEOUT_S
     expect("the lease has ended", time.time, lambda now: now > end + 1)
-    late = device.instrument.written("heater", end) + device.instrument.written(
-        "creep", end
-    )
+    late = device.instrument.written("heater", end) + device.instrument.written("creep", end)
     yield site.plant.repair
     device.await_polls(1)
     assert not late
@@ -57,11 +55,7 @@ def hold(device: Device) -> Steps:
     device.set("heater")
     site.draft["segments"][device.name]["home"] = "lab-b"
     yield site.apply
-    expect(
-        "the tag is held",
-        lambda: device.status("heater"),
-        lambda status: status.get("hold") and status.get("owner") == "lab-b",
-    )
+    expect("the tag is held", lambda: device.status("heater"), lambda status: status.get("hold") and status.get("owner") == "lab-b")
     device.expect_ready()
     command = device.send("heater", new_value(), deadline_s=1)
     yield lambda: device.plc.set(demand=new_value())

@@ -9,16 +9,7 @@ import time
 from collections.abc import Generator
 
 from labkeeper import Reading
-from labkeeper.driver import (
-    DeviceError,
-    Driver,
-    Pushed,
-    SerialLink,
-    Tag,
-    action,
-    on,
-    tag,
-)
+from labkeeper.driver import DeviceError, Driver, Pushed, SerialLink, Tag, action, on, tag
 
 
 class SocketPort:
@@ -30,9 +21,7 @@ class SocketPort:
         host, port = address.split(":")
         self._socket = socket.create_connection((host, int(port)), timeout)
         # Otherwise the kernel would still deliver the unsent bytes of a closed socket when a pulled cable returns.
-        self._socket.setsockopt(
-            socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
-        )
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.write, self.close = self._socket.sendall, self._socket.close
 
     def read(self, count: int) -> bytes:
@@ -56,12 +45,7 @@ def number(name: str) -> Tag[float]:
 
 class Model(Driver):
     heater, trim, target = number("heater"), number("trim"), number("target")
-    power, position, sensor, counter = (
-        number("power"),
-        number("position"),
-        number("sensor"),
-        number("counter"),
-    )
+    power, position, sensor, counter = number("power"), number("position"), number("sensor"), number("counter")
     stream = Pushed(float)
 
     def __init__(self, address: str = "", timeout: float = 1) -> None:

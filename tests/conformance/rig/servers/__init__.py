@@ -19,9 +19,7 @@ def spawn(coroutine: Coroutine[Any, Any, object]) -> None:
     _running.append(asyncio.create_task(coroutine))
 
 
-async def serve_requests(
-    port: int, respond: Callable[[asyncio.StreamReader], Awaitable[bytes]]
-) -> None:
+async def serve_requests(port: int, respond: Callable[[asyncio.StreamReader], Awaitable[bytes]]) -> None:
     """Starts a server. `respond` reads one request, and returns its response."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -32,10 +30,7 @@ async def serve_requests(
     _running.append(await asyncio.start_server(serve, "127.0.0.1", port))
 
 
-def mirror(
-    instrument: Instrument,
-    update: Callable[[str, float, Fault | None], Awaitable[None]],
-) -> Callable[[], Awaitable[None]]:
+def mirror(instrument: Instrument, update: Callable[[str, float, Fault | None], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
     """Passes each change to `update` in the event loop, in order. Returns a function that waits for the changes so far."""
     loop, lock = asyncio.get_running_loop(), asyncio.Lock()
     changes: deque[tuple[str, float, Fault | None]] = deque()

@@ -14,10 +14,7 @@ ILLEGAL_FUNCTION, ILLEGAL_VALUE, DEVICE_FAILURE, DEVICE_BUSY = 1, 3, 4, 6
 def source(name: str, variables: dict[str, float] = VARIABLES) -> Keys:
     if name in ACTIONS:
         return {"register": f"coil:{ACTIONS.index(name)}"}
-    return {
-        "register": f"holding:{2 * list(variables).index(name)}",
-        "type": "i32" if isinstance(variables[name], int) else "f32",
-    }
+    return {"register": f"holding:{2 * list(variables).index(name)}", "type": "i32" if isinstance(variables[name], int) else "f32"}
 
 
 def _execute(instrument: Instrument, request: bytes) -> bytes:
@@ -28,10 +25,7 @@ def _execute(instrument: Instrument, request: bytes) -> bytes:
             values = [instrument.read(name) for name in names]
         if None in values:
             return bytes([function | 0x80, DEVICE_FAILURE])
-        return bytes([function, 2 * count]) + b"".join(
-            struct.pack(">i" if isinstance(value, int) else ">f", value)
-            for value in values
-        )
+        return bytes([function, 2 * count]) + b"".join(struct.pack(">i" if isinstance(value, int) else ">f", value) for value in values)
     try:
         if function == WRITE_COIL:
             instrument.write(ACTIONS[address], 1)
@@ -40,9 +34,7 @@ def _execute(instrument: Instrument, request: bytes) -> bytes:
         else:
             return bytes([function | 0x80, ILLEGAL_FUNCTION])
     except Refused as refusal:
-        return bytes(
-            [function | 0x80, DEVICE_BUSY if refusal.is_busy else ILLEGAL_VALUE]
-        )
+        return bytes([function | 0x80, DEVICE_BUSY if refusal.is_busy else ILLEGAL_VALUE])
     return request[:5]
 
 
@@ -57,9 +49,7 @@ def _crc(frame: bytes) -> bytes:
 
 async def serve_tcp(instrument: Instrument, port: int, _directory: Path) -> None:
     async def respond(reader: asyncio.StreamReader) -> bytes:
-        transaction, _, length, unit = struct.unpack(
-            ">HHHB", await reader.readexactly(7)
-        )
+        transaction, _, length, unit = struct.unpack(">HHHB", await reader.readexactly(7))
         response = _execute(instrument, await reader.readexactly(length - 1))
         return struct.pack(">HHHB", transaction, 0, len(response) + 1, unit) + response
 

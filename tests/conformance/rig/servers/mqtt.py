@@ -12,25 +12,13 @@ from harness import Process
 from ..instrument import ACTIONS, SETPOINTS, Fault, Instrument, Refused
 from . import Keys, mirror, spawn
 
-KEYS: Keys = {
-    "online": {"topic": "online", "is": "true"},
-    "request": {"topic": "set/request"},
-}
+KEYS: Keys = {"online": {"topic": "online", "is": "true"}, "request": {"topic": "set/request"}}
 CONNECT, PUBLISH, RETAIN, SUBSCRIBE = 0x10, 0x30, 0x01, 0x82
 
 
 def source(name: str) -> Keys:
-    command = {
-        "publish": f"set/{name}",
-        "payload": '[{value},"{id}"]',
-        "reply": {"topic": "reply"},
-    }
-    return (
-        command
-        if name in ACTIONS
-        else {"topic": f"value/{name}", "json": "/0", "time": "/1"}
-        | (command if name in SETPOINTS else {})
-    )
+    command = {"publish": f"set/{name}", "payload": '[{value},"{id}"]', "reply": {"topic": "reply"}}
+    return command if name in ACTIONS else {"topic": f"value/{name}", "json": "/0", "time": "/1"} | (command if name in SETPOINTS else {})
 
 
 def _text(text: str) -> bytes:
@@ -54,16 +42,12 @@ async def serve(instrument: Instrument, port: int, directory: Path) -> None:
 
     async def update(name: str, value: float, fault: Fault | None) -> None:
         nonlocal was_online
-        if (
-            is_online := Fault.DISABLED not in instrument.faults.values()
-        ) != was_online:
+        if (is_online := Fault.DISABLED not in instrument.faults.values()) != was_online:
             was_online = is_online
             send(PUBLISH | RETAIN, _text("online") + json.dumps(is_online).encode())
         if is_online:
             message = [None if fault is Fault.UNREADABLE else value, time.time()]
-            send(
-                PUBLISH | RETAIN, _text(f"value/{name}") + json.dumps(message).encode()
-            )
+            send(PUBLISH | RETAIN, _text(f"value/{name}") + json.dumps(message).encode())
 
     async def execute(name: str, payload: bytes) -> None:
         if name == "request":
@@ -80,9 +64,7 @@ async def serve(instrument: Instrument, port: int, directory: Path) -> None:
             body = await reader.readexactly(length)
             if kind == PUBLISH:
                 topic_end = 2 + body[1]
-                await execute(
-                    body[2:topic_end].decode().removeprefix("set/"), body[topic_end:]
-                )
+                await execute(body[2:topic_end].decode().removeprefix("set/"), body[topic_end:])
 
     # Protocol level 4, a clean session and no keep-alive. The subscription has the packet id 1 and QoS 0.
     send(CONNECT, _text("MQTT") + b"\x04\x02\x00\x00" + _text("instrument"))

@@ -13,9 +13,7 @@ LINE_KEYS: Keys = {"line": SCPI_KEYS["line"] | {"reply": "^OK"}}
 def source(name: str) -> Keys:
     if name in ACTIONS:
         return {"write": f"{name} 1"}
-    return {"ask": f"{name}?"} | (
-        {"write": f"{name} {{value}}"} if name in SETPOINTS else {}
-    )
+    return {"ask": f"{name}?"} | ({"write": f"{name} {{value}}"} if name in SETPOINTS else {})
 
 
 def _execute(instrument: Instrument, line: str) -> str:
@@ -24,9 +22,7 @@ def _execute(instrument: Instrument, line: str) -> str:
     if line.endswith("?"):
         if instrument.faults.get(line[:-1]) is Fault.CRASHES_DRIVER:
             return "CRASH"
-        return (
-            "FAULT" if (reading := instrument.read(line[:-1])) is None else str(reading)
-        )
+        return "FAULT" if (reading := instrument.read(line[:-1])) is None else str(reading)
     name, value = line.split()
     try:
         instrument.write(name, float(value))
@@ -37,10 +33,7 @@ def _execute(instrument: Instrument, line: str) -> str:
 
 async def serve_line(instrument: Instrument, port: int, _directory: Path) -> None:
     async def respond(reader: asyncio.StreamReader) -> bytes:
-        return (
-            _execute(instrument, (await reader.readuntil()).decode().strip()).encode()
-            + b"\n"
-        )
+        return _execute(instrument, (await reader.readuntil()).decode().strip()).encode() + b"\n"
 
     await serve_requests(port, respond)
 
@@ -55,10 +48,6 @@ async def serve_scpi(instrument: Instrument, port: int, _directory: Path) -> Non
         response = _execute(instrument, line)
         if response == "REFUSED":
             errors.append(b'-221,"Settings conflict"\n')
-        return (
-            response.replace("FAULT", "9.91E37").encode() + b"\n"
-            if line.endswith("?")
-            else b""
-        )
+        return response.replace("FAULT", "9.91E37").encode() + b"\n" if line.endswith("?") else b""
 
     await serve_requests(port, respond)
