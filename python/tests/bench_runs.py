@@ -14,7 +14,6 @@ from typing import Any
 
 import numpy as np
 import qcodes.dataset as qc
-import xarray  # noqa: F401  Both systems import it and pandas on demand, which must not count for the first of them.
 from harness import PROGRAM, ROOT, Site, until
 
 import labkeeper
@@ -117,6 +116,9 @@ def main() -> None:
         labkeeper.connect(site.endpoints, timeout=60) as lab,
     ):
         until(lambda: all(node["role"] != "learner" for node in site.status()["nodes"]) or arguments.nodes % 2 == 0, "all nodes vote")
+        # The first use of pandas and xarray imports further libraries, which must not count for the system that goes first.
+        print("warming up", file=sys.stderr)
+        compare(lab, Path(directory), 10, 1)
         compared = compare(lab, Path(directory), arguments.rows, arguments.rounds)
         listed = list_runs(site, lab, arguments.runs)
     print(f"| {arguments.rows:,} rows | Labkeeper on {arguments.nodes} nodes | QCoDeS | Ratio of the speeds |\n|---|---|---|---|")
