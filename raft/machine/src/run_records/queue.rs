@@ -11,7 +11,7 @@ use crate::commands::admission::AdmissionError;
 use crate::reply::{Effect, Rejection};
 use crate::runs::{RunEnd, is_program};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
-use crate::{FeatureLevel, Machine, RequestOrigin, Setpoint, SetpointRequest};
+use crate::{FeatureLevel, Machine, ReconcileOutcome, RequestOrigin, Setpoint, SetpointRequest};
 use labkeeper_model::site::{DeviceSpec, Priority};
 use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, TagPath, Value, msg};
 use std::sync::Arc;
@@ -175,11 +175,11 @@ impl Machine {
         (queue.current, queue.last_start) = (Some(id), Some(record.request_id));
     }
 
-    /// Follows the programs if the entry has changed a command or the configuration.
+    /// Follows the programs if the entry has changed a command, a tag or the configuration.
     pub(crate) fn update_run_queues(&mut self, effects: &mut Vec<Effect>) {
         if effects.contains(&Effect::SiteChanged) {
             self.drop_removed_programs(effects);
-        } else if !effects.iter().any(|effect| matches!(effect, Effect::CommandChanged { .. })) {
+        } else if !effects.iter().any(|effect| matches!(effect, Effect::CommandChanged { .. } | Effect::TagChanged { .. })) {
             return;
         }
         let active = self.run_records.queues.iter().filter(|(_, queue)| queue.current.is_some() || !queue.waiting.is_empty());
@@ -189,10 +189,13 @@ impl Machine {
         }
     }
 
-    /// Ends a starting run whose `running = true` command has failed or was replaced.
+    /// Ends a starting run whose `running = true` command has failed, or was replaced by another command or by the safe value.
     fn follow_start(&mut self, program: &Name, effects: &mut Vec<Effect>) {
         let Some(record) = self.current_run(program).filter(|record| record.state == RunState::Starting) else { return };
+        let drift = self.running_tag(program).and_then(|tag| self.drifts.get(&tag));
+        let was_made_safe = drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
         let (state, message) = match self.running_setpoint(program).filter(|setpoint| setpoint.command_id == record.request_id) {
+            Some(_) if was_made_safe => (RunState::Failed, msg!(run_stopped_by_safe_value)),
             Some(start) if !is_undelivered(start.state) => return,
             Some(start) => {
                 let error = self.commands.get(&start.command_id).and_then(|command| command.error.clone());
@@ -282,8 +285,18 @@ impl Machine {
     pub(crate) fn record_journal_end(&mut self, program: &Name, end: &RunEnd, effects: &mut Vec<Effect>) {
         let state = RunState::parse(&end.state).filter(|state| matches!(state, RunState::Done | RunState::Stopped));
         let state = state.unwrap_or(RunState::Failed);
-        if self.record_of_journal(program).is_some() {
-            self.end_current_run(program, state, end.message.as_str().into(), effects);
+        if let Some(id) = self.record_of_journal(program).map(|record| record.id) {
+            let queue = self.run_records.queue_mut(program);
+            let (last_start, has_next) = (queue.last_start, !queue.waiting.is_empty());
+            // A safe value is written without a command, so the start is still the tag's setpoint. The trip may have ended by now.
+            if state == RunState::Stopped && self.running_setpoint(program).is_some_and(|start| Some(start.command_id) == last_start) {
+                self.end_current_run(program, state, msg!(run_stopped_by_safe_value), effects);
+                if has_next {
+                    self.pause_with_alarm(program, msg!(run_event, id, msg!(run_stopped_by_safe_value)), effects);
+                }
+            } else {
+                self.end_current_run(program, state, end.message.as_str().into(), effects);
+            }
         } else if state == RunState::Failed && self.run_records.queues.get(program).is_some_and(|queue| !queue.waiting.is_empty()) {
             // This run began below feature level 4, and has no record.
             self.pause_with_alarm(program, msg!(earlier_run_failed), effects);

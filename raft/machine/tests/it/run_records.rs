@@ -8,8 +8,8 @@ use labkeeper_machine::run_records::{
 };
 use labkeeper_machine::runs::{RunAppend, RunEnd};
 use labkeeper_machine::{
-    CommandReport, ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Recovery, RecoverySource,
-    RequestOrigin, SelectionRequest, SetpointRequest,
+    CommandReport, ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, ReconcileOutcome, Recovery,
+    RecoverySource, RequestOrigin, SelectionRequest, SetpointRequest,
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::site::{Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType};
@@ -174,8 +174,12 @@ impl Lab {
 
     /// Reports that the latest `running` command has expired, as the owner does if the program's process is down.
     fn expire_start(&mut self) -> Result<(), ErrorCode> {
+        self.report_start(CommandState::Expired)
+    }
+
+    fn report_start(&mut self, state: CommandState) -> Result<(), ErrorCode> {
         let id = self.machine.setpoint(&path("running")).map_or(CommandId([0; 16]), |setpoint| setpoint.command_id);
-        let (epoch, state) = (self.machine.ownership("hall").epoch, CommandState::Expired);
+        let epoch = self.machine.ownership("hall").epoch;
         let report =
             CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
         self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] })
@@ -309,6 +313,19 @@ fn stop_pauses_the_queue_even_if_the_run_finishes_first_but_not_for_a_later_star
     lab.run(RunOp::Stop { id: 2 }).and_then(|()| lab.run(RunOp::Start(request(4, true)))).expect("a replacement");
     lab.end("stopped").expect("an end");
     assert_eq!(lab.states(), [Done, Stopped, Cancelled, Starting]);
+}
+
+#[test]
+fn safe_value_that_ends_a_run_or_a_start_pauses_the_queue() {
+    let mut lab = Lab::busy();
+    lab.end("stopped").expect("an end without a user's stop");
+    assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Stopped, Queued, Queued], true));
+    assert!(lab.pause().contains("safe value"), "{}", lab.pause());
+    lab.resume().and_then(|()| lab.report_start(CommandState::Written)).expect("run 2");
+    let outcomes = vec![(path("running"), ReconcileOutcome::DrivenSafe { actual: Value::Bool(false) })];
+    let epoch = lab.machine.ownership("hall").epoch;
+    lab.apply(LogCommand::ReportReconciled { node: NodeId(1), segment: "hall".into(), epoch, outcomes }).expect("a report");
+    assert_eq!((lab.states(), lab.has_queue_alarm(), lab.open()), (vec![Stopped, Failed, Queued], true, Err(ErrorCode::StaleRunWriter)));
 }
 
 #[test]

@@ -452,6 +452,7 @@ messages! {
     run_queued_without_authentication() "it was queued before authentication was turned on";
     run_start_failed(cause) "the program has not received the start: {cause}";
     run_stopped_before_start() "it was stopped before it began";
+    run_stopped_by_safe_value() "an interlock or a takeover has set the tag running to its safe value";
     run_could_not_start(id, cause) "run {id} could not start: {cause}";
     run_start_outdated(program) "this start of {program} has ended or was replaced";
     run_replaced() "the program has begun another run without ending this one; check its devices";
