@@ -108,18 +108,58 @@ pub(crate) async fn find_device_at<'a>(site: &'a SiteSpec, address: &str) -> Opt
             if configured == address {
                 return Some((name, device));
             }
-            same_port.push((configured, name, device));
+            same_port.push((configured.clone(), name, device));
+        }
+    }
+    for (name, device) in &site.devices {
+        if device.python.as_ref().is_some_and(|python| python.link.is_opened_by_runtime()) {
+            same_port.extend(network_address(&device.address, port).map(|configured| (configured, name, device)));
         }
     }
     let requested = if same_port.is_empty() { vec![] } else { resolve(address).await };
     for (configured, name, device) in same_port {
-        if resolve(configured).await.iter().any(|host| requested.contains(host)) {
+        if resolve(&configured).await.iter().any(|host| requested.contains(host)) {
             return Some((name, device));
         }
     }
     None
 }
 
+/// Returns the host and the port of a VISA resource or a serial server. An instrument with VXI-11 or `HiSLIP` also takes commands at other
+/// ports, so it gets `any_port`.
+fn network_address(link: &str, any_port: &str) -> Option<String> {
+    if let Some((_, server)) = link.split_once("://") {
+        return Some(server.to_owned());
+    }
+    match link.to_ascii_lowercase().split("::").collect::<Vec<_>>()[..] {
+        [kind, host, port, "socket"] if kind.starts_with("tcpip") => Some(format!("{host}:{port}")),
+        [kind, host, ..] if kind.starts_with("tcpip") => Some(format!("{}:{any_port}", host.split(',').next()?)),
+        _ => None,
+    }
+}
+
 async fn resolve(address: &str) -> Vec<SocketAddr> {
     tokio::net::lookup_host(address).await.map(Iterator::collect).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::site::PythonLink;
+
+    #[tokio::test]
+    async fn instrument_of_a_python_driver_is_found_behind_its_link() {
+        for (link, address, ports) in [
+            (PythonLink::Visa, "TCPIP0::127.0.0.1::5025::SOCKET", [true, false]),
+            (PythonLink::Visa, "TCPIP::127.0.0.1::hislip0::INSTR", [true, true]),
+            (PythonLink::Serial, "rfc2217://127.0.0.1:502", [false, true]),
+            (PythonLink::Visa, "GPIB0::24::INSTR", [false, false]),
+        ] {
+            let mut device = DeviceSpec { address: address.to_owned(), ..DeviceSpec::default() };
+            device.python.get_or_insert_default().link = link;
+            let site = SiteSpec { devices: [(Name::new("meter").expect("a name"), device)].into(), ..SiteSpec::default() };
+            let found = [find_device_at(&site, "127.0.0.1:5025").await.is_some(), find_device_at(&site, "127.0.0.1:502").await.is_some()];
+            assert_eq!(found, ports, "{address}");
+        }
+    }
 }
