@@ -14,7 +14,7 @@ use crate::site_request::SiteRequest;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
-use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin, undone_edit};
+use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin, undone_edits};
 use labkeeper_model::access::Permission;
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
@@ -118,7 +118,7 @@ pub(crate) async fn plan_parsed(tags: &Tags, parse: impl FnOnce() -> Result<Site
         let needs_level =
             if cluster.read(Machine::feature_level) < FeatureLevel::Four { formula_preview::level_warning(&site) } else { None };
         let broken = crate::documents::broken_by(&cluster.read(|machine| machine.documents().clone()), &old, &site);
-        let (mut plan, versions) = cluster.read(|machine| {
+        let (mut plan, active, versions) = cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
             plan.problems.extend(needs_level);
@@ -138,12 +138,13 @@ pub(crate) async fn plan_parsed(tags: &Tags, parse: impl FnOnce() -> Result<Site
                 level: machine.feature_level().number(),
                 undone_edits: vec![],
             };
-            (plan, machine.site_versions().clone())
+            (plan, machine.site().clone(), machine.site_versions().clone())
         });
-        for change in plan.changes.iter().filter(|_| versions.iter().any(|version| version.is_from_browser)) {
-            let Some(edit) = undone_edit(&versions, change) else { continue };
-            let (change, actor) = (change.clone(), edit.actor.clone());
-            plan.undone_edits.push(v1::UndoneEdit { change, version: edit.number, actor, time_unix_ns: edit.time.0 });
+        if versions.iter().any(|version| version.is_from_browser) {
+            for (change, edit) in undone_edits((plan.base_version, &active), &versions, &plan.changes) {
+                let actor = edit.actor.clone();
+                plan.undone_edits.push(v1::UndoneEdit { change, version: edit.number, actor, time_unix_ns: edit.time.0 });
+            }
         }
         Ok(plan)
     })

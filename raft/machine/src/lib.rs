@@ -92,7 +92,7 @@ pub use reply::{ApplyResult, Effect, Rejection, Reply};
 pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;
 pub use site::diff::diff;
-pub use site::versions::{BROWSER, SiteVersion, SiteVersions, site_at, undone_edit};
+pub use site::versions::{BROWSER, SiteVersion, SiteVersions, site_at, undone_edits};
 pub use state::{
     ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachReport, ReconcileOutcome, Session,
     Setpoint, TagCommand, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,

@@ -3,7 +3,7 @@
 //! A version stores only the items that it changed or removed. An earlier configuration is rebuilt from the active one by undoing the later
 //! versions, newest first.
 
-use super::diff::redact_secrets;
+use super::diff::{diff, redact_secrets};
 use crate::Machine;
 use crate::request::RequestOrigin;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
@@ -85,9 +85,37 @@ pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -
     Some(site)
 }
 
-/// Returns the latest edit in the browser that a line of a plan would undo. A line undoes an edit if it brings back the state before it.
+/// Returns the lines of a plan that would undo edits in the browser, each with its edit. `active` is the same as for [`site_at`].
 #[must_use]
-pub fn undone_edit<'v>(versions: &'v SiteVersions, planned: &str) -> Option<&'v SiteVersion> {
+pub fn undone_edits<'v>(active: (u64, &SiteSpec), versions: &'v SiteVersions, planned: &[String]) -> Vec<(String, &'v SiteVersion)> {
+    let mut edits: Vec<_> = planned.iter().map(|line| undone_edit(versions, line)).collect();
+    // No version has lines for the keys of an item that was removed and added again. They are compared with the item before its removal.
+    for version in versions.iter().rev().filter(|version| version.is_from_browser) {
+        let later_files = versions.iter().filter(|later| later.number > version.number && !later.is_from_browser);
+        let is_set_by_file = |item: &str| later_files.clone().flat_map(|later| &later.changes).any(|line| is_about(line, item));
+        let removed: Vec<&str> =
+            version.changes.iter().filter_map(|line| line.strip_prefix("- ")).filter(|item| !is_set_by_file(item)).collect();
+        let mut open = planned.iter().zip(&mut edits).filter(|(_, edit)| edit.is_none()).collect::<Vec<_>>();
+        open.retain(|(line, _)| removed.iter().any(|item| is_about(line, item)));
+        if open.is_empty() {
+            continue;
+        }
+        let Some(before) = site_at(active, versions, version.number.saturating_sub(1)) else { continue };
+        let restoring: BTreeSet<String> = diff(active.1, &before).into_iter().collect();
+        for (line, edit) in open {
+            *edit = restoring.contains(line).then_some(&**version);
+        }
+    }
+    planned.iter().zip(edits).filter_map(|(line, edit)| Some((line.clone(), edit?))).collect()
+}
+
+/// Returns whether a line is about an item, such as `devices.oven`, or about a part of it.
+fn is_about(line: &str, item: &str) -> bool {
+    key_of(line).strip_prefix(item).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Returns the latest edit in the browser that a line of a plan would undo. A line undoes an edit if it brings back the state before it.
+fn undone_edit<'v>(versions: &'v SiteVersions, planned: &str) -> Option<&'v SiteVersion> {
     for version in versions.iter().rev() {
         for made in version.changes.iter().filter(|made| key_of(made) == key_of(planned)) {
             // A later file has set this key, so its author has seen the earlier edits.

@@ -24,6 +24,12 @@ fn rebuilt(machine: &Machine, number: u64) -> Option<SiteSpec> {
     site_at((machine.site_version, &machine.site), &machine.site_versions, number)
 }
 
+/// Returns the versions whose edits a file with these tags would undo.
+fn undone(machine: &Machine, tags: &[(&str, &str)]) -> Vec<u64> {
+    let lines = diff(&machine.site, &site(tags));
+    undone_edits((machine.site_version, &machine.site), &machine.site_versions, &lines).iter().map(|(_, version)| version.number).collect()
+}
+
 #[test]
 fn every_kept_version_is_rebuilt_exactly() {
     let sites = [
@@ -59,15 +65,23 @@ fn file_undoes_an_edit_only_if_it_brings_back_an_earlier_state() {
     apply(&mut machine, &site(&[("a", "x -> y")]), "");
     apply(&mut machine, &site(&[("a", "mK")]), BROWSER);
     apply(&mut machine, &site(&[("a", "uK"), ("b", "V")]), BROWSER);
-    let undone = |machine: &Machine, tags: &[(&str, &str)]| -> Vec<u64> {
-        let lines = diff(&machine.site, &site(tags));
-        lines.iter().filter_map(|line| undone_edit(&machine.site_versions, line)).map(|version| version.number).collect()
-    };
     assert_eq!(undone(&machine, &[("a", "x -> y")]), [2, 3]);
     assert_eq!(undone(&machine, &[("a", "mK"), ("b", "V")]), [3]);
     assert_eq!(undone(&machine, &[("a", "nK"), ("b", "mV"), ("c", "")]), [0; 0], "these are new changes");
     apply(&mut machine, &site(&[("a", "nK"), ("b", "V")]), "");
     assert_eq!(undone(&machine, &[("a", "mK")]), [3], "only the removal of b");
+}
+
+#[test]
+fn file_undoes_the_replacement_of_an_item() {
+    let mut machine = Machine::new();
+    apply(&mut machine, &site(&[("a", "K")]), "");
+    apply(&mut machine, &site(&[]), BROWSER);
+    apply(&mut machine, &site(&[("a", "mK")]), BROWSER);
+    assert_eq!(undone(&machine, &[("a", "K")]), [2]);
+    assert_eq!(undone(&machine, &[("a", "uK")]), [0; 0], "this is a new change");
+    apply(&mut machine, &site(&[("a", "uK")]), "");
+    assert_eq!(undone(&machine, &[("a", "K")]), [0; 0], "a file has changed the new item");
 }
 
 #[test]

@@ -1,16 +1,19 @@
 //! `labkeeper site pull`: writes the changes that were made in the browser into a site file. Also keeps an older file from undoing them.
 
 use super::csv::replace_file;
-use super::{fetch_version, load, plan_for_level};
-use crate::client::ClientArgs;
+use super::{RESPONSE_BYTES_MAX, fetch_version, load, plan_for_level};
+use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
 use labkeeper_config::{ConfigError, pull, read_text};
 use labkeeper_machine::diff;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
+use labkeeper_proto::v1::site_edit_service_client::SiteEditServiceClient;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
+use tonic::Response;
 
 /// Arguments of `pull`.
 #[derive(Debug, clap::Args)]
@@ -54,7 +57,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     };
     let base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
         _ if args.all => own,
-        Some(oldest) => fetch_version(&args.client, oldest.saturating_sub(1)).await?.1.unwrap_or(own),
+        Some(oldest) => closest_version(&args.client, &own, oldest).await?.unwrap_or(own),
         None => active.clone(),
     };
     let pulled = pull((&text, &name), &base, &active)?;
@@ -76,6 +79,30 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         unapplied.iter().for_each(|change| note(format!("  {change}")));
     }
     Ok(())
+}
+
+/// Returns the version before `undone` that differs least from the file. The file may also lack earlier edits that it does not undo,
+/// because later ones have replaced them. The search ends at a version that came from a file.
+async fn closest_version(args: &ClientArgs, own: &SiteSpec, undone: u64) -> Result<Option<SiteSpec>, CliError> {
+    let client = Client::new(args)?;
+    let listed = client
+        .call(Retry::Idempotent, async |channel, _| {
+            let mut service = SiteEditServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service.list_site_versions(v1::ListSiteVersionsRequest {}).await.map(Response::into_inner)
+        })
+        .await?;
+    let (mut closest, mut least) = (None, usize::MAX);
+    for version in listed.versions.iter().filter(|version| version.number < undone) {
+        let Some(site) = fetch_version(args, version.number).await?.1 else { break };
+        let difference = diff(&site, own).len();
+        if difference < least {
+            (closest, least) = (Some(site), difference);
+        }
+        if difference == 0 || !version.from_browser {
+            break;
+        }
+    }
+    Ok(closest)
 }
 
 /// Warns of each edit in the browser that a plan would undo.
