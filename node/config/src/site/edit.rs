@@ -10,6 +10,7 @@ use super::read::{SiteFile, device};
 use super::write::{tag_table, to_toml};
 use crate::finding::{ConfigError, Finding};
 use crate::source::TomlSource;
+use crate::values::is_host_port;
 use labkeeper_model::site::{DeviceSpec, Problem, SiteSpec, TagSpec};
 use labkeeper_model::{ErrorCode, Name};
 use std::collections::BTreeMap;
@@ -96,10 +97,17 @@ pub fn parse_device(json: &str) -> Result<DeviceSpec, ConfigError> {
     let source = TomlSource::parse(ORIGIN, &text);
     let device = device::read(source.root(), &Name::new("probe").expect("a name"));
     let findings = source.into_findings();
-    match device {
-        Some(device) if !findings.iter().any(Finding::is_error) => Ok(device),
-        _ => Err(ConfigError { code: ErrorCode::SiteInvalid, findings }),
-    }
+    let Some(device) = device.filter(|_| !findings.iter().any(Finding::is_error)) else {
+        return Err(ConfigError { code: ErrorCode::SiteInvalid, findings });
+    };
+    // The port is written in its usual form, because the address is compared with those of the configured devices.
+    let parts = device.address.rsplit_once(':').filter(|_| is_host_port(&device.address));
+    let Some(address) = parts.and_then(|(host, port)| Some(format!("{host}:{}", port.parse::<u16>().ok()?))) else {
+        let mut error = invalid_edit(&["address".to_owned()], &format!("{:?} is not a host and a port", device.address));
+        error.findings.iter_mut().for_each(|finding| finding.remedy = "write it like 10.1.0.41:502".to_owned());
+        return Err(error);
+    };
+    Ok(DeviceSpec { address, ..device })
 }
 
 /// Returns a configuration as the tables of a site file, without the keys that have their default.
@@ -221,8 +229,8 @@ mod tests {
 
     #[test]
     fn device_is_read_by_itself() {
-        let device = parse_device(r#"{"segment":"hall","driver":"modbus-tcp","address":"oven:502","unit_id":7}"#).expect("a device");
-        assert_eq!((device.segment.as_str(), device.unit_id), ("hall", 7));
+        let device = parse_device(r#"{"segment":"hall","driver":"modbus-tcp","address":"oven:0502","unit_id":7}"#).expect("a device");
+        assert_eq!((device.address.as_str(), device.unit_id), ("oven:502", 7));
         assert!(parse_device(r#"{"segment":"hall","driver":"modbus-tcp","address":"oven"}"#).is_err());
         for incomplete in [r#""opcua""#, r#""secop""#, r#""modbus-tcp","alive":"runs""#] {
             assert!(parse_device(&format!(r#"{{"segment":"hall","address":"oven:502","driver":{incomplete}}}"#)).is_ok(), "{incomplete}");
