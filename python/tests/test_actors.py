@@ -103,6 +103,17 @@ def test_interlock_refuses_an_assignment_and_its_safe_value_outlasts_the_trip(la
     assert until(lambda: lab.run("hall/clerk/add_stamps", 1, check=False), "the interlock allows it").result == 1
 
 
+def test_restart_does_not_undo_the_safe_value_of_an_interlock(site, lab):
+    lab.set("hall/clerk/stamps", 3, wait="verified")
+    lab.set("hall/counter/number", 1000)
+    until(lambda: "interlock full" in (lost.cause if (lost := lab.read("hall/clerk/stamps").setpoint.lost) else ""), "it is made safe")
+    lab.set("hall/counter/number", 0)
+    until(lambda: "healthy" in site.cli("interlocks"), "the trip has ended")
+    with pytest.raises(labkeeper.OutcomeUnknown):
+        lab.run("hall/clerk/fail", "crash")
+    assert lab.run("hall/clerk/add_stamps", 1).result == 1
+
+
 def test_cast_outlasts_its_senders_timeout_in_a_bounded_mailbox(lab):
     before = lab.run("hall/clerk/file").result
     work = lab.run("hall/clerk/work", wait="committed")

@@ -22,6 +22,7 @@ from ._sync import Lab
 from ._time import Duration
 from ._timers import Timer, TimerThread, timer
 from ._until import Condition
+from ._wire import Message, enum_name, from_value
 from .driver._class import Driver, Kept, Tag, Value, members, tag
 from .driver._port import ConfigError
 from .driver._transactions import Transactions
@@ -71,16 +72,17 @@ class Computed(Driver):
         """
         self.lab = self._connect(timeout=self._hello.timeout_ms / 1000)
         try:
-            own_tags = self.lab.read_all(self._tag_path("*"))
+            found = self.lab._execute(self.lab._session.read_local("TagService/GetTags", selectors=[self._tag_path("*")]))
         except Rejected as error:
             raise ConfigError(f"{error.code} {error.message}; a program authenticates with [drivers] token_file in node.toml") from None
+        own_tags = {reading.tag: reading for reading in found.tags}
         for name, member in members(type(self)).items():
             if not isinstance(member, Kept):
                 continue
             if self._tag_path(name) not in own_tags:
                 raise ConfigError(f"the kept tag {name} is not configured; add it with `labkeeper driver tags`")
-            if (setpoint := own_tags[self._tag_path(name)].setpoint) and setpoint.value is not None:
-                vars(self)[name] = member.plain(setpoint.value)
+            if (value := _stored_value(member, own_tags[self._tag_path(name)])) is not None:
+                vars(self)[name] = member.plain(value)
         if self._transactions and not isinstance(self, Program):
             self.lab._session.sender = partial(self._sender, self._transactions)
             self._timers = self._timers or TimerThread(self)
@@ -105,6 +107,16 @@ class Computed(Driver):
         if not (self._transactions and self._transactions.assign(name, value)):
             places = "a program's run(), or from feature level 4 in an actor's action or timer that is not a stop or a safe value"
             raise RuntimeError(f"{name} is stored by the site, and can be assigned only in {places}")
+
+
+def _stored_value(member: Kept[Any], reading: Message) -> Any:
+    """Returns the setpoint of a `TagReading`, or the safe value that has replaced it. A restart must not undo the trip of an interlock."""
+    setpoint = from_value(reading.setpoint.value)
+    if enum_name("ReconcileOutcome", reading.drift.outcome) != "driven_safe":
+        return setpoint
+    # After a takeover, `actual` is the value from before the safe write.
+    actual = from_value(reading.drift.actual)
+    return member.keys.get("safe", setpoint) if actual in (None, setpoint) else actual
 
 
 def own_tag(actor: Computed, name: str) -> str:
