@@ -12,6 +12,7 @@ import sys
 import tomllib
 
 import pytest
+from adapters import Line
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, free_port, http, until
 from rigging import good, running, serving
@@ -53,6 +54,40 @@ class Soak(Program):
             self.sleep("1h")
         finally:
             self.once("cool", lab.set, "bench/oven/power", 5)
+"""
+BUSY = """\
+import time
+from labkeeper.driver import Driver, action, tag
+from labkeeper.program import Computed, timer
+
+class Rack(Driver):
+    @tag(safe=0)
+    def power(self) -> float: return float(self.link.ask("POWER?"))
+
+    @power.write
+    def write_power(self, value): self.link.tell(f"POWER {value}")
+
+    @tag(safe=0, stop="halt")
+    def field(self) -> float: return float(self.link.ask("FIELD?"))
+
+    @field.write(timeout="5min")
+    def write_field(self, value):
+        time.sleep(0 if value else 3)
+        self.link.tell(f"FIELD {value}")
+
+    @action
+    def halt(self) -> None: ...
+
+    @action(timeout="1h")
+    def scan(self):
+        self.link.tell("SCAN 1")
+        while True:
+            time.sleep(0.05)
+            yield
+
+class Thermostat(Computed):
+    @timer(every="1s")
+    def heat(self) -> None: self.lab.set("bench/rack/power", 30)
 """
 
 
@@ -186,6 +221,25 @@ def test_a_day_at_the_bench(terminal):
             terminal.expect("bench/oven/power may NOT be at its safe value.*jammed")
             assert dev.wait() == 1
         assert len(lamp.twin.commands) == 3
+
+
+@pytest.mark.timeout(300)
+def test_stop_makes_outputs_safe_despite_a_timer_a_long_setter_and_a_long_action(terminal):
+    terminal.save("rack.py", BUSY)
+    with serving(Line) as rack:
+        devices = ["rack.py", "--class=Rack", "--link", f"tcp://{rack.address}", "--timeout=4s"]
+        devices += ["rack.py", "--class=Thermostat", "--device=thermostat", "--timeout=20s"]
+        for arguments in (devices, []):
+            with terminal.dev(*arguments, "--port", free_port()) as dev:
+                terminal.expect("Ctrl-C")
+                lab = labkeeper.connect(timeout=60)
+                good(lab, "bench/rack/power", lambda power: power == 30)
+                lab.set("bench/rack/field", 5, wait="verified")
+                if not arguments:
+                    lab.run("bench/rack/scan", wait="committed")
+                    until(lambda: rack.twin.values["SCAN"], "the action runs")
+                dev.send_signal(signal.SIGINT)
+                assert (dev.wait(), rack.twin.values["POWER"], rack.twin.values["FIELD"]) == (0, 0, 0)
 
 
 @pytest.mark.timeout(300)

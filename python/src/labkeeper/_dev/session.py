@@ -75,6 +75,7 @@ class Session:
     def start(self, named: dict[str, Device], removed: list[str]) -> None:
         """Its caller holds the edit lock."""
         self._node.form_site()
+        shutdown.release_control(self._lab, self._node.cli)
         self._folder.publish_port(self._port)
         listed = self._folder.devices()
         # A device with new options has no previous version to fall back on, so its error ends the command.

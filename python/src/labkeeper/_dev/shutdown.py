@@ -13,13 +13,16 @@ from functools import partial
 from typing import Any
 
 from .._sync import Lab
-from ..driver._deploy import Cli, has_run_in_progress
+from ..driver._deploy import Cli, DeployFailed
 from ..errors import LabError
 from .report import say
 
 REASON = "labkeeper dev is stopping"
 # A program's cleanup has one minute by default.
 CLEANUP_S = 70
+# The longest time that a move can take by default.
+MOVE_S = 3600
+LOCK_HOLDER = "labkeeper dev"
 
 
 def bring_to_rest(lab: Lab, cli: Cli) -> bool:
@@ -28,12 +31,17 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
     tags = {f"{keys['segment']}/{name}/{tag}": table for name, keys in devices.items() for tag, table in keys.get("tags", {}).items()}
     results = []
     for name, keys in devices.items():
-        if has_run_in_progress(cli, name, keys):
+        if keys.get("link") == "none" and keys.get("tags", {}).keys() >= {"running", "progress", "step"}:
             program = f"{keys['segment']}/{name}"
-            say(f"stopping the run of {program}; Ctrl-C skips its cleanup")
-            results.append(_attempt(f"{program} has not finished its cleanup", partial(_stop_run, lab, program), is_long=True))
+            results.append(_attempt(f"{program} has not finished its cleanup", partial(_stop_runs, lab, program), is_long=True))
+    for name, keys in devices.items():
+        if keys.get("link") != "none" and any(table.keys() & {"safe", "stop"} for table in keys.get("tags", {}).values()):
+            results.append(_attempt(f"others can still write to {name}", partial(_take_control, lab, cli, f"device/{name}")))
     for tag, reading in lab.read_all("**").items():
-        if "stop" in tags.get(tag, {}) or reading.ramp:
+        table = tags.get(tag, {})
+        # Safe values would wait for a long action.
+        is_long_action = isinstance(table.get("action"), dict) and "timeout" in table["action"]
+        if "stop" in table or reading.ramp or is_long_action:
             results.append(_attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON)))
     results += _write_safe_values(lab, {tag: table for tag, table in tags.items() if "safe" in table})
     for tag, reading in lab.read_all("**").items():
@@ -43,9 +51,30 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
     return all(results)
 
 
-def _stop_run(lab: Lab, program: str) -> None:
-    lab.set(f"{program}/running", False, reason=REASON, wait="written")
-    lab.until(f"{program}/state", lambda state: state != "running", timeout=CLEANUP_S)
+def release_control(lab: Lab, cli: Cli) -> None:
+    """Releases the control locks of the previous stop."""
+    for holder in lab.holders():
+        if holder.name == LOCK_HOLDER:
+            cli.query("control", "give", holder.scope, "--as", LOCK_HOLDER)
+
+
+def _take_control(lab: Lab, cli: Cli, scope: str) -> None:
+    """Keeps actors and scripts from switching an output on again. Safe values and stops need no lock."""
+    if any(holder.name != LOCK_HOLDER for holder in lab.holders()):
+        cli.query("control", "break", scope, "--as", LOCK_HOLDER, "--reason", REASON)
+    cli.query("control", "take", scope, "--as", LOCK_HOLDER, "--reason", REASON)
+
+
+def _stop_runs(lab: Lab, program: str) -> None:
+    if lab.run_queue(program).waiting:
+        lab.pause_queue(program, reason=REASON)
+        say(f"the queue of {program} is paused; after the next start, run `labkeeper runs resume {program}`")
+    if run := lab.run_queue(program).current:
+        say(f"stopping the run of {program}; Ctrl-C skips its cleanup")
+        ended = lab.wait_run(lab.stop_run(run, reason=REASON), CLEANUP_S, check=False)
+        if ended.state == "failed":
+            raise LabError(ended.message)
+        lab.until(f"{program}/state", lambda state: state != "running", timeout=CLEANUP_S)
 
 
 def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
@@ -58,9 +87,11 @@ def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
     }
     results = {tag: _attempt(failure.format(tag), write) for tag, write in writes.items()}
     for tag in filter(results.get, tags):
-        if "ramp" in tags[tag]:
-            say(f"{tag} is ramping to its safe value; Ctrl-C ends the wait")
-        results[tag] = _attempt(failure.format(tag), partial(writes[tag], wait="written"), is_long="ramp" in tags[tag])
+        if is_long := bool(tags[tag].keys() & {"ramp", "done"}):
+            say(f"{tag} is moving to its safe value; Ctrl-C ends the wait")
+        # A long setter is written after its first step, and would end with the node.
+        wait = partial(writes[tag], wait="verified", timeout=MOVE_S if "done" in tags[tag] else None)
+        results[tag] = _attempt(failure.format(tag), wait, is_long=is_long)
         if results[tag]:
             say(f"{tag} was set to its safe value {tags[tag]['safe']}")
     return list(results.values())
@@ -73,7 +104,7 @@ def _attempt(failure: str, step: Callable[[], object], *, is_long: bool = False)
             step()
         finally:
             signal.signal(signal.SIGINT, signal.SIG_IGN)
-    except (LabError, TimeoutError, KeyboardInterrupt) as error:
+    except (LabError, DeployFailed, TimeoutError, KeyboardInterrupt) as error:
         say(f"warning: {failure}: {str(error) or 'the wait was interrupted'}")
         return False
     return True
