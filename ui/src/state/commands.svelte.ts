@@ -19,7 +19,7 @@ import {
   select,
   applySelection,
 } from '../command/flow';
-import { isFinished } from '../command/progress';
+import { isFinished, isPending } from '../command/progress';
 import { withUpdate, mergeCommands } from '../command/recent';
 import { labelOf } from '../command/set';
 import { uuidV7 } from '../command/uuid';
@@ -34,6 +34,8 @@ import type { StatePart } from './part';
 /** The client name for selections. Two tabs of one user are not distinguished. */
 const CLIENT = 'page';
 
+const isLongAction = ({ actionTimeoutMs }: Command) => actionTimeoutMs > 0n;
+
 export class Commands implements StatePart {
   flows = $state.raw<ReadonlyMap<string, Flow>>(new Map());
   /** The text of the polite live region that announces a command's progress to screen readers. */
@@ -46,6 +48,9 @@ export class Commands implements StatePart {
   private updates = $state.raw<readonly Command[]>([]);
   /** The latest commands of the whole site, newest first. */
   readonly latest = $derived.by(() => mergeCommands(this.query.data ?? [], this.updates, RECENT_MAX));
+  private longActionUpdates = $state.raw<readonly Command[]>([]);
+  /** The latest long actions, newest first. They have a list of their own, because a sweep fills `latest` within seconds. */
+  readonly longActions = $derived.by(() => mergeCommands(this.query.data?.filter(isLongAction) ?? [], this.longActionUpdates, RECENT_MAX));
 
   constructor(
     private readonly client: Client,
@@ -57,6 +62,16 @@ export class Commands implements StatePart {
   }
 
   onStreamStart(): void {
+    // An action may have ended while there was no stream, and it may be too old for the node's list.
+    const running = this.longActions.filter(isPending);
+    this.longActionUpdates = [];
+    for (const { id } of running) {
+      // If the request fails, the action's next update brings it back.
+      this.client.followCommand(id, true, 0).then(
+        (command) => command && this.onCommand(command),
+        () => {},
+      );
+    }
     this.query.start();
   }
 
@@ -194,6 +209,7 @@ export class Commands implements StatePart {
 
   private onCommand = (command: Command): void => {
     this.updates = withUpdate(this.updates, command, RECENT_MAX);
+    if (isLongAction(command)) this.longActionUpdates = withUpdate(this.longActionUpdates, command, RECENT_MAX);
     const flow = this.flows.get(command.tag);
     const next = flow && applyUpdate(flow, command);
     if (next && next !== flow) this.setFlow(command.tag, next);

@@ -1,6 +1,8 @@
-import { create } from '@bufbuild/protobuf';
+import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { Client } from '../api/client';
+import { Client, RECENT_MAX } from '../api/client';
+import { CommandSchema, CommandState } from '../gen/labkeeper/v1/command_pb.js';
+import { LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { Access, TagSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { TagReadingSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import { Alarms } from './alarms.svelte';
@@ -174,4 +176,26 @@ it('does not retry a command after a stop', async () => {
   commands.withdraw(TAG);
   await settled();
   expect(posted).toHaveLength(1);
+});
+
+it('a running action stays listed behind many later commands, and is asked for again after a gap in the stream', async () => {
+  const { client, timer, settled } = fakeSite({});
+  const commands = new Commands(
+    client,
+    timer,
+    () => true,
+    () => action,
+  );
+  const push = (value: MessageInitShape<typeof CommandSchema>) =>
+    commands.handle(create(LiveResponseSchema, { kind: { case: 'command', value } }));
+  const running = { id: 'home', tag: TAG, state: CommandState.WRITTEN, actionTimeoutMs: 60_000n };
+  push(running);
+  for (let step = 0; step < RECENT_MAX; step++) push({ id: `step ${step}`, state: CommandState.VERIFIED });
+  expect(commands.latest.map(({ id }) => id)).not.toContain('home');
+  expect(commands.longActions).toMatchObject([running]);
+  client.listCommands = async () => [];
+  client.followCommand = async () => create(CommandSchema, { ...running, state: CommandState.VERIFIED });
+  commands.onStreamStart();
+  await settled();
+  expect(commands.longActions).toMatchObject([{ id: 'home', state: CommandState.VERIFIED }]);
 });

@@ -25,7 +25,7 @@
   $effect(() => (hasRuns ? query.start() : undefined));
 
   const runs = $derived(query.data?.runs ?? []);
-  const actions = $derived(page.commands.latest.filter((command) => command.actionTimeoutMs > 0n && isPending(command)));
+  const actions = $derived(page.commands.longActions.filter(isPending));
 </script>
 
 {#if runs.length + actions.length > 0}

@@ -56,7 +56,7 @@
   const call = $derived.by(() => {
     if (kind !== 'action' || page.replayMs !== undefined) return undefined;
     const own = flow?.stage === 'sent' && flow.command ? [flow.command] : [];
-    const calls = page.commands.latest.filter((command) => command.tag === tag);
+    const calls = (config?.action?.timeoutMs ? page.commands.longActions : page.commands.latest).filter((command) => command.tag === tag);
     return calls.findLast(isPending) ?? (flow ? own[0] : calls[0]);
   });
   const isRamping = $derived(isRampActive(reading?.ramp));
