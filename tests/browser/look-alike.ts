@@ -18,7 +18,7 @@ for (const colorScheme of ['light', 'dark'] as const) {
       await lab.goTo(title);
       await page.waitForFunction(
         () =>
-          !/Loading |Retrying|Not received yet|Not loaded yet|Not known|Status unknown|Unknown/.test(
+          !/Loading |Calculating|Retrying|Not received yet|Not loaded yet|Not known|Status unknown|Unknown/.test(
             document.querySelector('main')?.textContent ?? '',
           ),
       );

@@ -60,6 +60,8 @@ class Lab {
   /** Opens a page in a new browser profile, so that it has no draft from an earlier picture. */
   async open(path, height) {
     const page = await this.browser.newPage({ viewport: { width: 1280, height }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+    // On a busy machine, a page or a screenshot can take longer than the default of 30 s.
+    page.setDefaultTimeout(WARM_UP_MS_MAX);
     await page.goto(`${this.address}/${path}`);
     await page.getByTestId('link').getByText('Connected').waitFor();
     await page.getByRole('button', { name: 'Your name?' }).click();
