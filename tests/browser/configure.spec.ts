@@ -151,10 +151,12 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await field(page, 'Name').fill('bath');
     await field(page, 'Address').fill(address);
     await field(page, 'Registers').fill('40001');
-    await button(page, 'Probe').click();
+    await page.keyboard.press('Enter');
     await expect(page.getByText('40001 in a manual is holding:0, and 30001 is input:0').last()).toHaveClass(/error-text/);
     await field(page, 'Registers').fill('');
     await button(page, 'Probe').click();
+    // The shortcut of the Tags page does not leave the form.
+    await page.keyboard.press('3');
     await expect(row('holding:0')).toContainText('21.5');
     await expect(row('holding:8')).toHaveCount(0);
     device.registers.writeFloatBE(22.25, 0);

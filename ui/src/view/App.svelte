@@ -48,7 +48,8 @@
     else if (action === 'now') page.address.go({ past: '' });
     else {
       const target = pages.find(({ digit }) => String(digit) === event.key);
-      if (target) page.address.go({ page: target.name });
+      // A digit that misses its field must not discard the form.
+      if (target && !main?.querySelector('[data-unsaved=true]')) page.address.go({ page: target.name });
     }
   }
 

@@ -32,7 +32,10 @@
 
   function editsFor(name: string): Edit[] {
     if (existing) return [{ path: ['devices', device, 'tags', name], value: change.draft, isNew: true }];
-    return [{ path: ['devices', device], value: { segment, driver: 'computed', tags: { [name]: change.draft } }, isNew: true }];
+    return [
+      { path: ['devices', device], value: { segment, driver: 'computed' }, isNew: true },
+      { path: ['devices', device, 'tags', name], value: change.draft },
+    ];
   }
 </script>
 

@@ -68,7 +68,7 @@
   }
 </script>
 
-<div class="form" class:split={aside} bind:this={form}>
+<div class="form" class:split={aside} data-unsaved={phase !== 'saved'} bind:this={form}>
   <header>
     <h2 class="page-title">{title}</h2>
     {#if subtitle}<p class="quiet">{subtitle}</p>{/if}
@@ -86,7 +86,7 @@
     {:else if phase === 'reviewing' || phase === 'saving'}
       <h3>Apply to the site?</h3>
     {/if}
-    {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes lines={plan.changes} />{/if}
+    {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes lines={change.lines} />{/if}
     {#if phase === 'reviewing' || phase === 'saving'}
       {#each plan?.formulas ?? [] as { tag, value, unit, note } (tag)}
         <p class="quiet">{tag} {value ? `would now be ${value} ${formatUnit(unit)}` : 'has no value yet'}{note && ` (${note})`}</p>

@@ -25,6 +25,7 @@
   const shown = $derived(probe.sources.filter(({ pick }, index) => pick || index < ROWS_MAX));
   const notes = $derived(probe.error ? [] : (probe.response?.notes ?? []));
   const start = () => canProbe && probe.start(device, query);
+  const onkeydown = ({ key, repeat }: KeyboardEvent) => key === 'Enter' && !repeat && start();
 
   /** Shows seven digits, which is all that an `f32` has. */
   function format({ value, problem, json }: SuggestedTag, scale = 1): string {
@@ -43,7 +44,7 @@
 
 <div class="query">
   <label for={id}><b>{prompt[0]}</b></label>
-  <input {id} bind:value={query} placeholder={prompt[1]} autocomplete="off" spellcheck="false" />
+  <input {id} bind:value={query} {onkeydown} placeholder={prompt[1]} autocomplete="off" spellcheck="false" />
   <button class:primary={probe.sources.length === 0} disabled={!canProbe} onclick={start}>Probe</button>
   <p class="quiet small">{prompt[2]}</p>
 </div>

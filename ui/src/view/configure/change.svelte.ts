@@ -9,7 +9,7 @@ import { Refusal } from '../../api/nodes';
 import type { EditRequest, SiteEditApi } from '../../api/site-edit';
 import type { PlanSiteResponse, SiteProblem } from '../../gen/labkeeper/v1/site_pb.js';
 import type { Timer } from '../../state/query.svelte';
-import { changedKeys, type Edit, takenName, toWire } from './edits';
+import { changedKeys, type Edit, takenName, toWire, withNewParts } from './edits';
 import { labelOf, type Table, textOf } from './schema';
 
 const CONFLICT = 'LAB2002';
@@ -28,6 +28,8 @@ export class SiteChange {
   original = $state.raw<Table>();
   draft = $state.raw<Table>({});
   plan = $state.raw<PlanSiteResponse>();
+  /** The changes of the plan, as the review lists them. */
+  lines = $state.raw<readonly string[]>([]);
   problems = $state.raw<readonly SiteProblem[]>([]);
   /** Why the last step has not succeeded. */
   error = $state('');
@@ -94,11 +96,18 @@ export class SiteChange {
     const { plan, error } = await this.api.edit({ ...this.request(version), dryRun: true });
     // The plan must describe the version in which the table was compared.
     if (plan && !error && plan.baseVersion !== version) return this.makePlan();
-    [this.plan, this.problems] = [plan, plan?.problems ?? []];
-    if (error || !plan) return void (this.error = this.problems.length > 0 ? '' : (error?.message ?? 'The site sent no plan.'));
-    const taken = 'edits' in this.proposal ? takenName(this.proposal.edits, plan.changes) : undefined;
-    if (taken) this.error = `The name ${taken} is taken. Choose another one.`;
+    const edits = 'edits' in this.proposal ? this.proposal.edits : [];
+    const taken = error || !plan ? await this.findExisting(edits) : takenName(edits, plan.changes);
+    [this.plan, this.lines, this.problems] = [plan, withNewParts(plan?.changes ?? [], edits), plan?.problems ?? []];
+    if (taken) [this.error, this.problems] = [`The name ${taken} is taken. Choose another one.`, []];
+    else if (error || !plan) this.error = this.problems.length > 0 ? '' : (error?.message ?? 'The site sent no plan.');
     else if (plan.changes.length === 0) this.error = 'Nothing has changed.';
+  }
+
+  /** Returns the name of the first new item that the site already has. A refused plan does not show that. */
+  private async findExisting(edits: readonly Edit[]): Promise<string | undefined> {
+    for (const { path, isNew } of edits) if (isNew && (await this.api.keys(path)).json) return path.at(-1);
+    return undefined;
   }
 
   /** Puts another user's changes of the table into the form, below this user's own. Returns whether there were any. */

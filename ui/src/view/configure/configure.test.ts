@@ -86,3 +86,35 @@ test('a probe repeats only a harmless query, and its picks are read-only', async
   await probe.start({}, 'SP?');
   expect([count, probe.sources[0]?.isFresh, probe.picked]).toEqual([4, false, [['sp', { ask: 'SP?', type: 'f64' }]]]);
 });
+
+test('a new probe does not show the notes of the previous one', async () => {
+  const probe = new Probe({ explore: async () => create(ExploreDeviceResponseSchema, { notes: ['illegal data address'] }) }, timer);
+  await probe.start({}, 'holding:40');
+  expect(probe.response?.notes).toHaveLength(1);
+  const started = probe.start({}, 'holding:0');
+  expect(probe.response).toBeUndefined();
+  await started;
+});
+
+test('a taken name is reported instead of the problems that replacing its item would cause', async () => {
+  const keys = async (path: readonly string[]) => create(GetSiteKeysResponseSchema, { json: path.at(-1) === 'meter' ? '{}' : '' });
+  const problems = [{ isError: true, what: 'there is no tag bench/meter/volts' }];
+  const edit = async () => create(EditSiteResponseSchema, { error: { message: 'invalid' }, plan: { problems } });
+  const change = new SiteChange({ keys, edit }, timer);
+  await change.review({ edits: [{ path: ['devices', 'meter'], value: {}, isNew: true }] });
+  expect([change.error, change.problems.length]).toEqual(['The name meter is taken. Choose another one.', 0]);
+  await change.review({ edits: [{ path: ['devices', 'gauge'], value: {}, isNew: true }] });
+  expect([change.error, change.problems.length]).toEqual(['', 1]);
+});
+
+test('the review of a new device lists its tags', async () => {
+  const keys = async () => create(GetSiteKeysResponseSchema);
+  const changes = ['+ devices.meter', '+ devices.oven.tags.power'];
+  const change = new SiteChange({ keys, edit: async () => create(EditSiteResponseSchema, { plan: { changes } }) }, timer);
+  const edits = ['devices.meter', 'devices.meter.tags.volts', 'devices.oven.tags.power'].map((key) => ({
+    path: key.split('.'),
+    value: {},
+  }));
+  await change.review({ edits });
+  expect(change.lines).toEqual(['+ devices.meter', '+ devices.meter.tags.volts', '+ devices.oven.tags.power']);
+});

@@ -27,6 +27,12 @@ export function takenName(edits: readonly Edit[], changes: readonly string[]): s
   return edits.find(({ path, isNew }) => isNew && !changes.includes(`+ ${path.join('.')}`))?.path.at(-1);
 }
 
+/** Returns the lines of a plan, with a line for each edit inside a new item. A plan names a new device, but not its tags. */
+export function withNewParts(changes: readonly string[], edits: readonly Edit[]): string[] {
+  const additions = edits.map(({ path }) => `+ ${path.join('.')}`);
+  return changes.flatMap((line) => [line, ...additions.filter((addition) => addition.startsWith(`${line}.`))]);
+}
+
 export interface ChangeLine {
   verb: 'Add' | 'Remove' | 'Change';
   /** Such as "alarm oven / power / high". */

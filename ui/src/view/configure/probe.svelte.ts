@@ -71,6 +71,7 @@ export class Probe {
     this.stop();
     const { generation } = this;
     [this.sources, this.error, this.isRunning] = [this.sources.filter(({ pick }) => pick), '', true];
+    this.response = undefined;
     try {
       for (;;) {
         const response = await this.api.explore(JSON.stringify(device), query);
