@@ -112,7 +112,7 @@ pub(crate) async fn find_device_at<'a>(site: &'a SiteSpec, address: &str) -> Opt
         }
     }
     for (name, device) in &site.devices {
-        if device.python.as_ref().is_some_and(|python| python.link.is_opened_by_runtime()) {
+        if !labkeeper_field::capabilities(device).has_address {
             same_port.extend(network_address(&device.address, port).map(|configured| (configured, name, device)));
         }
     }
