@@ -203,7 +203,10 @@ test('a computed tag has a live preview, and a title, digits and a route are edi
   await expect(page.getByTestId('preview')).toContainText('0.3333333333');
   await field(page, 'Name').fill('third');
   await button(page, 'Review').click();
+  await expect(review(page)).toContainText('third');
+  await killLeaderDuring(lab, 'site/edit', 'response');
   await apply(page);
+  await restore();
 
   await link(page, 'Go to the tag').click();
   await link(page, 'Edit tag').click();
