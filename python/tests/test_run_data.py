@@ -1,6 +1,8 @@
 """The rows of runs without a site: their conversion, and their replay on the bench."""
 
 import contextlib
+import random
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -39,6 +41,8 @@ def column(report, name):
         ([1.0], ValueError, "not arrays"),
         (1j, TypeError, "imaginary"),
         (np.zeros(2, complex), TypeError, "imaginary"),
+        ([0, np.complex128(1j)], TypeError, "imaginary"),
+        ([np.ones(2, "complex64")], TypeError, "imaginary"),
         ([[1], [1, 2]], TypeError, "not an array"),
         ({}, TypeError, "a dict cannot"),
         (2**64, ValueError, "64-bit"),
@@ -61,6 +65,34 @@ def test_units_come_from_readings_pairs_and_quantities_and_an_uncertain_reading_
     data = stored(buffer)
     assert np.array_equal(data["t"], [1, 2.5, 3, 4, 5, np.nan], equal_nan=True) and data.units == {"t": "K"}
     assert data["t.quality"].tolist() == ["uncertain:stale", *[None] * 5]
+
+
+def test_masked_element_is_an_empty_cell():
+    buffer = RowBuffer()
+    for value in np.ma.array([1.0, 2.0], mask=[False, True]):
+        buffer.add(to_cells({"t": value}, 0))
+    assert np.array_equal(stored(buffer)["t"], [1, np.nan], equal_nan=True)
+
+
+def test_ctrl_c_at_any_moment_leaves_whole_rows():
+    cells = to_cells({"text": "ab", "trace": np.ones(2, "uint16"), "flag": True} | {f"x{index}": 1.0 for index in range(20)}, 0)
+    previous = signal.signal(signal.SIGVTALRM, signal.default_int_handler)
+    try:
+        for seed in range(40):
+            buffer, rows_per_batch = RowBuffer(), random.Random(seed).choice([5, 1_000])
+            with pytest.raises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_VIRTUAL, 0.002)
+                while True:
+                    buffer.add(cells)
+                    if buffer.row_count % rows_per_batch == 0:
+                        buffer.close_batch()
+            buffer.add(cells)
+            data = stored(buffer)
+            assert len(data) == buffer.row_count
+            for name in cells:
+                assert len(data[name]) == len(data) and (data[name] == data[name][0]).all(), (seed, name)
+    finally:
+        signal.signal(signal.SIGVTALRM, previous)
 
 
 def test_each_row_is_recorded_once_and_at_its_setpoint_wherever_the_run_is_killed():

@@ -5,6 +5,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
@@ -219,6 +220,13 @@ def test_exception_or_stop_ends_a_sweep_and_keeps_its_rows(site, lab):
 
     with pytest.raises(labkeeper.Cancelled, match="stopped"):
         asyncio.run(stopped())
+
+
+def test_script_that_ends_without_closing_its_run_keeps_its_last_rows(site, lab):
+    script = f"import labkeeper; run = labkeeper.connect({site.endpoints!r}, timeout=60).record_run('left open'); run.record(x=1); 1 / 0"
+    subprocess.run([sys.executable, "-c", script], capture_output=True)
+    [run] = lab.runs(label="left open")
+    assert (run.state, len(lab.load_run(run))) == ("failed", 1) and "without closing" in run.message
 
 
 def test_deleted_run_leaves_the_node_but_not_the_backup_which_restores_lost_rows(tmp_path):

@@ -40,6 +40,12 @@ class _Column:
     lengths: list[int] = field(default_factory=list)
     data: bytearray = field(default_factory=bytearray)
 
+    def truncate(self, rows: int) -> None:
+        element = self.kind[0]
+        element_bytes = {"bool": 1, "text": 1, "time": 8}.get(element) or int(element[1:]) // 8
+        del self.lengths[rows:]
+        del self.data[element_bytes * sum(length for length in self.lengths if length != ABSENT) :]
+
 
 class RowBatch(NamedTuple):
     """The rows of one request."""
@@ -70,7 +76,8 @@ def to_cells(row: Mapping[str, Any], time_s: float) -> dict[str, Cell]:
             value = value.to_numpy() if value.is_array else value.checked()
         elif hasattr(value, "m_as"):  # A quantity of Pint.
             value, unit = (value.m_as(unit), unit) if unit else (value.magnitude, f"{value.units:~}")
-        if value is not None:
+        # A masked element would be converted to 0.
+        if value is not None and type(value).__name__ != "MaskedConstant":
             cells[name] = _to_cell(name, value, unit)
     return cells
 
@@ -103,6 +110,8 @@ def _to_integer(name: str, value: int, kind: Kind, unit: str | None) -> Cell:
 
 
 def _to_array(name: str, value: Any, unit: str | None) -> Cell:
+    if isinstance(value, list | tuple) and _has_complex(value):
+        raise TypeError(f"{name}: complex numbers cannot be recorded; record their real and imaginary parts as two columns")
     if isinstance(value, list | tuple | range) and not (value and getattr(value[0], "shape", ())):
         # A program can record a waveform without NumPy.
         with contextlib.suppress(struct.error):
@@ -124,6 +133,15 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
     return (_ELEMENTS[array.dtype.name], array.shape[1:]), unit, array.size, data
 
 
+def _has_complex(items: Iterable[Any]) -> bool:
+    """NumPy drops the imaginary parts of its own values when they are converted to floats."""
+    return any(
+        _has_complex(item) if isinstance(item, list | tuple) else getattr(getattr(item, "dtype", None), "kind", "") == "c"
+        for item in items
+        if type(item) is not float
+    )
+
+
 def _describe(kind: Kind, unit: str) -> str:
     element, inner = kind
     text = element if inner is None else f"arrays of {element}[{', '.join(map(str, ('n', *inner)))}]"
@@ -143,7 +161,7 @@ class RowBuffer:
         self._open_rows = self._open_bytes = 0
 
     def add(self, cells: Mapping[str, Cell]) -> None:
-        """Adds a row. If it does not fit the columns, nothing changes."""
+        """Adds a row. If it does not fit the columns, or Ctrl-C interrupts the call, the earlier rows stay whole."""
         columns, rows, size = self._columns, self._open_rows, 0
         is_unusual = False
         for name, (kind, unit, _, data) in cells.items():
@@ -157,15 +175,20 @@ class RowBuffer:
         # Each row also has a length in every column.
         if self._open_bytes + size + 4 * rows * (len(columns) + len(cells)) > _BATCH_BYTES_MAX or rows == _BATCH_ROWS_MAX:
             self.close_batch()
-            rows = 0
+            columns, rows = self._columns, 0
         if is_unusual:
             cells = self._adapt(cells)
-        for name, (_, _, length, data) in cells.items():
-            column = columns[name]
-            if len(column.lengths) < rows:
-                column.lengths += [ABSENT] * (rows - len(column.lengths))
-            column.lengths.append(length)
-            column.data += data
+        try:
+            for name, (_, _, length, data) in cells.items():
+                column = columns[name]
+                if len(column.lengths) < rows:
+                    column.lengths += [ABSENT] * (rows - len(column.lengths))
+                column.lengths.append(length)
+                column.data += data
+        except BaseException:
+            for column in columns.values():
+                column.truncate(rows)
+            raise
         self._open_rows, self._open_bytes, self.row_count = rows + 1, self._open_bytes + size, self.row_count + 1
 
     def close_batch(self) -> None:
@@ -178,13 +201,16 @@ class RowBuffer:
             lengths = column.lengths + [ABSENT] * (rows - len(column.lengths))
             fields = {"element": element, "array": inner is not None, "inner_shape": inner or ()}
             messages.append(pb.RunColumn(name=name, unit=column.unit, lengths=lengths, data=bytes(column.data), **fields))
-            column.lengths, column.data = [], bytearray()
-        self.batches.append(RowBatch(self.row_count - rows, self.row_count, messages, self.position, self._open_bytes))
-        self._open_rows = self._open_bytes = 0
+        batch = RowBatch(self.row_count - rows, self.row_count, messages, self.position, self._open_bytes)
+        emptied = {name: _Column(column.kind, column.unit) for name, column in self._columns.items()}
+        # Python raises KeyboardInterrupt only at calls and in loops, so it cannot separate these two changes.
+        self._columns, self._open_rows, self._open_bytes = emptied, 0, 0
+        self.batches += (batch,)
 
     def acknowledge(self) -> None:
         """Drops the oldest batch, which the site has stored."""
-        self.acknowledged = self.batches.popleft().end_row
+        self.acknowledged = self.batches[0].end_row
+        self.batches.popleft()
 
     def _check(self, cells: Mapping[str, Cell]) -> None:
         for name, (kind, unit, _, _) in cells.items():

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import os
 import threading
 import time
 from collections.abc import Mapping
@@ -130,6 +132,8 @@ class Recording(RecordingState):
         self._lab, self._sending, self._closed = self._session.via.lab, threading.Lock(), threading.Event()
         self._lab._execute(self._open())
         threading.Thread(target=self._send_loop, name=f"rows of run {self.id}", daemon=True).start()
+        self._process = os.getpid()
+        atexit.register(self._close_at_exit)
         return self
 
     def record(self, row: Mapping[str, Any] | None = None, /, **values: Any) -> None:
@@ -169,6 +173,7 @@ class Recording(RecordingState):
         """
         self._note_ending(None)
         self._closed.set()
+        atexit.unregister(self._close_at_exit)
         with self._sending:
             self._lab._execute(self._end())
 
@@ -178,6 +183,12 @@ class Recording(RecordingState):
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         if error is None or error is not self._refusal or not isinstance(error, Cancelled):
             self._note_ending(error)
+            self.close()
+
+    def _close_at_exit(self) -> None:
+        """Sends the last rows of a script that ends, or crashes, outside a `with` block."""
+        if self._process == os.getpid() and not self._refusal:
+            self._ending = "failed", "the script has ended without closing the run"
             self.close()
 
     def _send_loop(self) -> None:
