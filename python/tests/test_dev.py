@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from adapters import Line
@@ -240,6 +241,34 @@ def test_stop_makes_outputs_safe_despite_a_timer_a_long_setter_and_a_long_action
                     until(lambda: rack.twin.values["SCAN"], "the action runs")
                 dev.send_signal(signal.SIGINT)
                 assert (dev.wait(), rack.twin.values["POWER"], rack.twin.values["FIELD"]) == (0, 0, 0)
+
+
+@pytest.mark.timeout(300)
+def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(terminal):
+    def sweep(lab):
+        while terminal.process.poll() is None:
+            with contextlib.suppress(labkeeper.LabError):
+                lab.set("bench/oven/power", 7, wait="written", timeout=2)
+
+    terminal.save("soak.py", SOAK.replace('power", 5', 'power", 500'))
+    with serving(Instrument) as oven:
+        with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", free_port()) as dev:
+            terminal.expect("Ctrl-C")
+            lab = labkeeper.connect(timeout=60)
+            good(lab, "bench/soak/state")
+            runs = [lab.start_run("bench/soak", queue=True) for _ in range(2)]
+            until(lambda: oven.twin.power == b"40.0", "the program heats")
+            with ThreadPoolExecutor() as pool:
+                pool.submit(sweep, labkeeper.connect(timeout=2))
+                os.killpg(dev.pid, signal.SIGINT)
+                status = dev.wait()
+            assert (oven.twin.power, status) == (b"0.0", 1)
+            terminal.expect("runs resume bench/soak.*bench/soak has not finished its cleanup.*500")
+        with terminal.dev("--port", free_port(), "--leave-outputs"):
+            terminal.expect("Ctrl-C")
+            lab = labkeeper.connect(timeout=60)
+            assert [lab.get_run(run).state for run in runs] == ["failed", "queued"]
+            lab.set("bench/oven/power", 3, wait="verified")
 
 
 @pytest.mark.timeout(300)
