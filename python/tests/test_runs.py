@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import signal
+import warnings
 
 import pytest
 from conftest import LONG_LEASE
@@ -66,6 +67,8 @@ def test_queue_pauses_after_a_failure_and_each_run_keeps_its_own_record(start, i
         lab.wait_run(broken, 60)
     with pytest.warns(labkeeper.QueuePausedWarning, match="run 2 has failed"), pytest.raises(TimeoutError):
         lab.wait_run(last, 0.2)
+    with warnings.catch_warnings(action="error", category=labkeeper.QueuePausedWarning), pytest.raises(labkeeper.QueuePausedWarning):
+        next(lab.follow_run(last))
     assert "system/run-queue/steps" in [alarm.name for alarm in lab.alarms()]
     lab.edit_run(last, {"off": 5})
     lab.resume_queue(TIDY)

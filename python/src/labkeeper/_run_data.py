@@ -81,6 +81,7 @@ def follow_run(session: Session, run: _runs.RunRecord | int, *, first_row: int =
         ...     print(rows.first_row, rows["bias"])
         0 [0.5]
     """
+    pause_cause = ""
     while True:
         yield from session.nodes.switch_if_partitioned(session.nodes.order[0])
         page = yield from read_rows(session, _runs.run_id_of(run), first_row=first_row, without_arrays=not arrays)
@@ -90,6 +91,9 @@ def follow_run(session: Session, run: _runs.RunRecord | int, *, first_row: int =
         if first_row >= page.row_count:
             if page.ended:
                 return
+            if not page.row_count:
+                found = yield from session.read_local("RunRecordService/GetRunRecord", id=_runs.run_id_of(run))
+                pause_cause = _runs.warn_if_paused(found.run, pause_cause)
             yield Sleep(_FOLLOW_EVERY_S)
 
 

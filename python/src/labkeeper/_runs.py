@@ -148,9 +148,7 @@ def wait_run(session: Session, run: RunRecord | int, timeout: Duration | None = 
             if clock.monotonic() >= deadline:
                 paused = found.pause_cause and f", and its queue is paused: {found.pause_cause}"
                 raise TimeoutError(f"after {timeout}, run {id} is still {found.state}{paused}")
-            if found.pause_cause not in ("", pause_cause):
-                warnings.warn(f"run {id} waits until its queue is resumed: {found.pause_cause}", QueuePausedWarning, stacklevel=1)
-            pause_cause = found.pause_cause
+            pause_cause = warn_if_paused(found, pause_cause)
             yield Sleep(_POLL_EVERY_S)
     except KeyboardInterrupt as interrupt:
         interrupt.add_note(f"Run {id} continues. Stop it with lab.stop_run({id}).")
@@ -161,6 +159,13 @@ def wait_run(session: Session, run: RunRecord | int, timeout: Duration | None = 
         error.run = record_from_wire(found)
         raise error
     return record_from_wire(found)
+
+
+def warn_if_paused(record: Message, known_cause: str) -> str:
+    """Warns once for each pause of a waiting run's queue. Returns the known cause for the next call."""
+    if record.pause_cause not in ("", known_cause):
+        warnings.warn(f"run {record.id} waits until its queue is resumed: {record.pause_cause}", QueuePausedWarning, stacklevel=1)
+    return str(record.pause_cause)
 
 
 def stop_run(session: Session, run: RunRecord | int, *, reason: str = "") -> Plan[RunRecord]:
