@@ -222,6 +222,13 @@ def test_exception_or_stop_ends_a_sweep_and_keeps_its_rows(site, lab):
         asyncio.run(stopped())
 
 
+def test_parameters_of_a_sweep_keep_their_units(lab):
+    lab.set("furnace/rack/level", 2, wait="verified")
+    with lab.record_run("units", {"level": lab.measure("furnace/rack/level"), "field": (0.5, "T"), "points": 3}) as run:
+        record = lab.get_run(run)
+    assert (record.parameters, record.units) == ({"level": 2, "field": 0.5, "points": 3}, {"level": "V", "field": "T", "points": ""})
+
+
 def test_script_that_ends_without_closing_its_run_keeps_its_last_rows(site, lab):
     script = f"import labkeeper; run = labkeeper.connect({site.endpoints!r}, timeout=60).record_run('left open'); run.record(x=1); 1 / 0"
     subprocess.run([sys.executable, "-c", script], capture_output=True)

@@ -64,22 +64,30 @@ def to_cells(row: Mapping[str, Any], time_s: float) -> dict[str, Cell]:
         if type(value) is float:
             cells[name] = _FLOAT, None, 1, _pack_float(value)
             continue
-        unit = None
-        if isinstance(value, tuple) and len(value) == 2 and isinstance(value[1], str):
-            value, unit = value
-        if isinstance(value, Reading):
-            if unit is not None and value.unit not in ("", unit):
-                raise ValueError(f"{name}: the reading is in {value.unit!r}, not {unit!r}; convert float(reading) yourself")
-            if not value.is_good:
-                cells[f"{name}.quality"] = _to_cell(name, value.quality, None)
-            unit = unit or value.unit
-            value = value.to_numpy() if value.is_array else value.checked()
-        elif hasattr(value, "m_as"):  # A quantity of Pint.
-            value, unit = (value.m_as(unit), unit) if unit else (value.magnitude, f"{value.units:~}")
+        reading = value[0] if _is_pair(value) else value
+        if isinstance(reading, Reading) and not reading.is_good:
+            cells[f"{name}.quality"] = _to_cell(name, reading.quality, None)
+        value, unit = split_unit(name, value)
         # A masked element would be converted to 0.
         if value is not None and type(value).__name__ != "MaskedConstant":
             cells[name] = _to_cell(name, value, unit)
     return cells
+
+
+def _is_pair(value: Any) -> bool:
+    return isinstance(value, tuple) and len(value) == 2 and isinstance(value[1], str)
+
+
+def split_unit(name: str, value: Any) -> tuple[Any, str | None]:
+    """Returns the plain value and the unit of a reading, a pair or a quantity of Pint. Any other value has no unit."""
+    value, unit = value if _is_pair(value) else (value, None)
+    if isinstance(value, Reading):
+        if unit is not None and value.unit not in ("", unit):
+            raise ValueError(f"{name}: the reading is in {value.unit!r}, not {unit!r}; convert float(reading) yourself")
+        return value.to_numpy() if value.is_array else value.checked(), unit or value.unit
+    if hasattr(value, "m_as"):
+        return (value.m_as(unit), unit) if unit else (value.magnitude, f"{value.units:~}")
+    return value, unit
 
 
 def _to_cell(name: str, value: Any, unit: str | None) -> Cell:

@@ -9,6 +9,7 @@ from typing import Any
 from . import _runs
 from ._core import Plan
 from ._program_runs import ProgramRun, ProgramStep, program_run, read_journal, step_from_wire
+from ._row_buffer import split_unit
 from ._runs import RunRecord
 from ._session import Session, make_id
 from ._tags import read_all
@@ -80,9 +81,13 @@ def run_journal(session: Session, run: RunRecord | int) -> Plan[ProgramRun | Non
     return ProgramRun(record.journal_id, record.state, record.message, document["traceback"], started, ended, document["full"], steps)
 
 
-def open_run(session: Session, label: str, parameters: Mapping[str, Value] | None, *, segment: str = "", code: str = "") -> Plan[RunRecord]:
+def open_run(session: Session, label: str, parameters: Mapping[str, Any] | None, *, segment: str = "", code: str = "") -> Plan[RunRecord]:
     """Opens a run that this client executes, and stores the settings. If they cannot be stored, its rows could not be either."""
-    fields = {"label": label, "parameters": _runs.parameters_to_wire(parameters), "segment": segment, "code": code}
+    wire = []
+    for name, given in (parameters or {}).items():
+        value, unit = split_unit(name, given)
+        wire += [parameter | {"unit": unit or ""} for parameter in _runs.parameters_to_wire({name: value})]
+    fields = {"label": label, "parameters": wire, "segment": segment, "code": code}
     record = _runs.record_from_wire((yield from _runs.write(session, "StartRun", request_id=make_id(None), **fields)).run)
     try:
         yield from store_settings(session, record.id)

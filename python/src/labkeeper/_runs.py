@@ -154,7 +154,7 @@ def wait_run(session: Session, run: RunRecord | int, timeout: Duration | None = 
         interrupt.add_note(f"Run {id} continues. Stop it with lab.stop_run({id}).")
         raise
     if check and found.state != "done":
-        cause = found.message and f": {found.message}"
+        cause = found.message and f": {found.message.removesuffix('.')}"
         error = RunNotDone(f"run {id} has ended as {found.state}{cause}", _RUN_NOT_DONE, "Check its devices.")
         error.run = record_from_wire(found)
         raise error

@@ -42,7 +42,7 @@ from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
 from .errors import LabError
 from .tables import Update
-from .types import Reading, Value
+from .types import Reading
 
 if TYPE_CHECKING:
     from . import _typing
@@ -216,7 +216,7 @@ class Lab(Shell[_Connection]):
         """
         return Control(self._session, scope, reason, hold)
 
-    def record_run(self, label: str = "", parameters: Mapping[str, Value] | None = None, *, segment: str = "", code: str = "") -> Recording:
+    def record_run(self, label: str = "", parameters: Mapping[str, Any] | None = None, *, segment: str = "", code: str = "") -> Recording:
         """Starts a run that this client executes, such as a sweep, and stores the site's settings with it.
 
         Args:

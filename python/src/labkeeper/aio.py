@@ -42,7 +42,7 @@ from ._sync import names_for_completion
 from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
 from .tables import Update
-from .types import Reading, Value
+from .types import Reading
 
 if TYPE_CHECKING:
     from . import _typing
@@ -225,7 +225,7 @@ class Lab(Shell[_Connection]):
         """
         return Control(self._session, scope, reason, hold)
 
-    def record_run(self, label: str = "", parameters: Mapping[str, Value] | None = None, *, segment: str = "", code: str = "") -> Recording:
+    def record_run(self, label: str = "", parameters: Mapping[str, Any] | None = None, *, segment: str = "", code: str = "") -> Recording:
         """Returns a context manager for `async with` that records a run. It has the parameters of `labkeeper.Lab.record_run`.
 
         Examples:
