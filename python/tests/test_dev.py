@@ -264,11 +264,14 @@ def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(termina
                 status = dev.wait()
             assert (oven.twin.power, status) == (b"0.0", 1)
             terminal.expect("runs resume bench/soak.*bench/soak has not finished its cleanup.*500")
-        with terminal.dev("--port", free_port(), "--leave-outputs"):
+        with terminal.dev("--port", free_port()) as dev:
             terminal.expect("Ctrl-C")
             lab = labkeeper.connect(timeout=60)
             assert [lab.get_run(run).state for run in runs] == ["failed", "queued"]
-            lab.set("bench/oven/power", 3, wait="verified")
+            lab.set("bench/oven/power", 3, ramp_per_s=10, wait="verified")
+            terminal.run("control", "take", "device/soak")
+            os.killpg(dev.pid, signal.SIGINT)
+            assert (dev.wait(), oven.twin.power) == (0, b"0.0"), "a finished ramp needs no stop"
 
 
 @pytest.mark.timeout(300)

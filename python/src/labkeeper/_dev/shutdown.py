@@ -41,7 +41,8 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
         table = tags.get(tag, {})
         # Safe values would wait for a long action.
         is_long_action = isinstance(table.get("action"), dict) and "timeout" in table["action"]
-        if "stop" in table or reading.ramp or is_long_action:
+        has_ramp = reading.ramp and reading.ramp.state not in ("stopped", "done")
+        if "stop" in table or has_ramp or is_long_action:
             results.append(_attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON)))
     results += _write_safe_values(lab, {tag: table for tag, table in tags.items() if "safe" in table})
     for tag, reading in lab.read_all("**").items():
