@@ -354,6 +354,8 @@ def test_single_file_becomes_a_project_with_its_imports_and_data(terminal):
     project = Code(open_code(file).write_project())
     assert project.dependencies == ["vendor"] and "gain[1].csv" in project.files()
     assert tomllib.loads((project.folder / "pyproject.toml").read_text())["project"]["name"] == "oven"
+    file.write_text('# /// script \n# dependencies = ["vendor"] \n# /// \n')
+    assert open_code(file).dependencies == ["vendor"]
     file.write_text("# /// script\n# dependencies = [\n# ///\n")
     with pytest.raises(ConfigError, match="is not TOML"):
         open_code(file)

@@ -21,7 +21,7 @@ from .._dev_port import STATE_DIR
 from ._code import LOCK, Code, texts
 from ._port import ConfigError
 
-_METADATA = re.compile(r"(?m)^# /// script\n((?:#.*\n)*?)# ///$")
+_METADATA = re.compile(r"(?m)^# /// script[ \t]*\n((?:#.*\n)*?)# ///[ \t]*$")
 
 
 def open_code(path: Path) -> Code:
