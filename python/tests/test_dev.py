@@ -269,7 +269,7 @@ def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(termina
             lab = labkeeper.connect(timeout=60)
             assert [lab.get_run(run).state for run in runs] == ["failed", "queued"]
             lab.set("bench/oven/power", 3, ramp_per_s=10, wait="verified")
-            terminal.run("control", "take", "device/soak")
+            terminal.run("control", "take", "device/soak", "--reason", "a lock on another device")
             os.killpg(dev.pid, signal.SIGINT)
             assert (dev.wait(), oven.twin.power) == (0, b"0.0"), "a finished ramp needs no stop"
 
