@@ -102,7 +102,7 @@ describe('a segment’s owner at the replay time', () => {
     const entry = (ms: number, detail: string) => ({ target: 'cryo', timeUnixNs: ns(AT + ms), detail });
     const entries = [
       entry(-8_000, "lab-c -> nobody (epoch 7): the owner's session ran out"),
-      entry(-6_000, "(none) -> lab-a (epoch 8): the owner stopped responding"),
+      entry(-6_000, '(none) -> lab-a (epoch 8): the owner stopped responding'),
       entry(
         -5_700,
         "lab-c -> lab-a (epoch 8): the owner's session ran out; in control again after 3200 ms: assigned +3000, connected +3100",
