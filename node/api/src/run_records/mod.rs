@@ -28,9 +28,12 @@ const PAGE_RUNS_MAX: u32 = 10_000;
 /// The number of records that a search takes from the state at once. Copying their references holds the lock for microseconds.
 const SEARCH_BATCH: usize = 1_000;
 
-/// Returns the error for an id without a record.
+/// Returns the error for an id without a record. Ids start at 1, and an omitted one is 0.
 #[must_use]
 pub fn unknown_run(id: u64) -> ApiError {
+    if id == 0 {
+        return ApiError::new(ErrorCode::BadRequest, "the id of the run is missing");
+    }
     ApiError::new(ErrorCode::UnknownRun, msg!(unknown_run, id).to_string())
 }
 
