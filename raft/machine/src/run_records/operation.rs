@@ -361,6 +361,8 @@ impl Machine {
     fn report_run(&mut self, report: RunReport, actor: &str) -> Result<(), Rejection> {
         let record = self.known_run(report.id)?;
         if record.state.has_ended() {
+            // A client learns only from this report that someone else has stopped its run.
+            self.run_records.update(report.id, |record| record.rows = record.rows.max(report.rows));
             return Ok(());
         }
         if record.state != RunState::Running {

@@ -465,6 +465,7 @@ fn run_of_a_client_fails_when_its_reports_stop() {
     assert_eq!((lab.states(), lab.run(RunOp::Delete { ids: vec![1, 2] })), (vec![Running, Failed], Err(ErrorCode::RunStateConflict)));
     (1..=2).for_each(|id| lab.run(report(id, Some(Done))).expect("an end"));
     assert_eq!((lab.states(), lab.record(1).rows, lab.machine.next_timer()), (vec![Done, Failed], 3, None));
+    assert_eq!(lab.record(2).rows, 3, "a report after the end still counts the rows");
     lab.run(RunOp::Delete { ids: vec![2, 9] }).expect("a deletion");
     assert_eq!(lab.states(), [Done]);
 }
