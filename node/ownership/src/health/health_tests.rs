@@ -222,6 +222,18 @@ fn alarm_names_the_uncontrolled_segment_and_follows_its_cause() {
 }
 
 #[test]
+fn node_that_accepts_no_connection_stays_stalled_while_its_calls_pause() {
+    let mut site = Site::new(FeatureLevel::Three);
+    let is_stalled = |alarms: Vec<String>| alarms.contains(&"system/node-stalled/b: b accepts no connection from a".to_owned());
+    site.peers.remove(&NodeId(2));
+    assert!(is_stalled(site.run(9)));
+    site.callers.clear();
+    assert!(is_stalled(site.run(4)));
+    site.peers.insert(NodeId(2), peer(1));
+    assert!(!is_stalled(site.run(1)));
+}
+
+#[test]
 fn stalled_owner_raises_an_alarm_and_hands_its_segment_over() {
     let mut site = Site::new(FeatureLevel::Three);
     site.owner().health.stall = Some("has a slow disk".into());
