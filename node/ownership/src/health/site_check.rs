@@ -106,6 +106,11 @@ impl SiteCheck {
             };
             let earlier = unstable.or((node.flapping > 0).then_some(FLAPPING));
             let fault = fault_of(machine, me, *id, peers, callers).or(earlier.map(str::to_owned));
+            // A pause in the calls of a node that keeps its session does not end its alarm. Its segments would return during each pause.
+            let is_silent = !peers.contains_key(id) && node.session.is_some_and(|session| session.alive);
+            if fault.is_none() && is_silent && node.fault.as_ref().is_some_and(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER) {
+                continue;
+            }
             let elapsed_checks = node.fault.as_ref().map_or(0, |(_, elapsed_checks)| elapsed_checks.saturating_add(1));
             node.fault = fault.map(|fault| (format!("{} {fault}", machine.node_name(*id)), elapsed_checks));
         }
