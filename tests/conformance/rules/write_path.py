@@ -31,8 +31,9 @@ def lease(device: Device) -> Steps:
     if Lacks.CODE in device.driver.lacks:
         device.send("heater", 1e6, rampPerS=5)
     else:
-        device.send("bake")
+        # The setter starts first, because commands wait behind an action.
         device.expect_write("creep", device.send("creep", new_value()).sent, count=2)
+        device.send("bake")
     device.expect_write("heater", began, count=2)
     # Without a quorum, no other node can continue the ramp.
     yield lambda: [site.nodes[name].machine.pull("lan") for name in ("lab-a", "lab-b")]
