@@ -145,7 +145,7 @@ async fn resolve(address: &str) -> Vec<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::PythonLink;
+    use labkeeper_model::site::{DriverKind, PythonLink};
 
     #[tokio::test]
     async fn instrument_of_a_python_driver_is_found_behind_its_link() {
@@ -155,7 +155,7 @@ mod tests {
             (PythonLink::Serial, "rfc2217://127.0.0.1:502", [false, true]),
             (PythonLink::Visa, "GPIB0::24::INSTR", [false, false]),
         ] {
-            let mut device = DeviceSpec { address: address.to_owned(), ..DeviceSpec::default() };
+            let mut device = DeviceSpec { driver: DriverKind::Python, address: address.to_owned(), ..DeviceSpec::default() };
             device.python.get_or_insert_default().link = link;
             let site = SiteSpec { devices: [(Name::new("meter").expect("a name"), device)].into(), ..SiteSpec::default() };
             let found = [find_device_at(&site, "127.0.0.1:5025").await.is_some(), find_device_at(&site, "127.0.0.1:502").await.is_some()];
