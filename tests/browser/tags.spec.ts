@@ -124,7 +124,8 @@ test('a tag is shown with its title, its decimals and the labels of a bool', asy
       await expect(lab.cell(COLD_HEAD, 'value')).toHaveText(/^\d\.\d{5}$/);
       await lab.open(NODE, `tags?of=${VALVE}`);
       await expect(lab.panel.getByTestId('chosen-value')).toHaveText(/^(shut|open)$/);
-      await lab.panel.getByRole('button', { name: 'Shut', exact: true }).click();
+      const isShut = (await lab.panel.getByTestId('chosen-value').textContent())?.trim() === 'shut';
+      await lab.panel.getByRole('button', { name: isShut ? 'Shut' : 'Set to shut', exact: true }).click();
       await expect(lab.panel.getByTestId('review')).toContainText('→ shut');
     },
   );
