@@ -257,7 +257,7 @@ test('a read-only viewer sees values, curves and alarms, but no controls or user
     ['overview', '', /Argon bottle.*18\.00/is],
     ['tags', WRITABLE_TAG, /°C/],
     ['trends', LABELLED_TAG, /Highest.*standby/s],
-    ['alarms', GAS_ALARM, /Began/],
+    ['alarms', GAS_ALARM, /Raised/],
     ['cluster', '', /Segment owners/],
   ] as const;
   for (const [at, of, expectedText] of pages) {
