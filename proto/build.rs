@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "device",
     "history",
     "history_record",
+    "host",
     "audit",
     "document",
     "screen",

@@ -16,7 +16,7 @@
 use crate::driver::DriverError;
 use labkeeper_model::{Epoch, Name};
 use std::io;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Maximum response length in bytes: `DOWN`, the path of a port (up to 150 bytes under `/dev/serial/by-id`) and one sentence.
@@ -54,24 +54,31 @@ impl GateHandshake {
     /// Returns [`DriverError::Fenced`] if the gate knows a newer owner. Returns an unreachable error if the connection is lost or the
     /// gate's port is down, and a protocol error if the response is invalid.
     pub async fn perform(&self, stream: &mut TcpStream) -> Result<(), DriverError> {
-        let connection_lost =
-            |error: io::Error| DriverError::unreachable(format!("lost the connection to the gate at {}: {error}", self.address));
-        stream.write_all(self.request_line().as_bytes()).await.map_err(connection_lost)?;
-        let line = read_line(stream).await.map_err(connection_lost)?;
+        stream.write_all(self.request_line().as_bytes()).await.map_err(|error| self.connection_lost("gate", &error))?;
+        self.read_response(stream, "gate").await
+    }
+
+    /// Waits for the response. `peer` names the kind of server in errors.
+    pub(crate) async fn read_response(&self, stream: &mut (impl AsyncRead + Unpin), peer: &str) -> Result<(), DriverError> {
+        let line = read_line(stream).await.map_err(|error| self.connection_lost(peer, &error))?;
         match parse(&line) {
             Some(GateResponse::Open) => Ok(()),
             Some(GateResponse::Stale { newest }) => Err(DriverError::Fenced {
                 newest: Some(newest),
-                message: format!("the gate at {} serves epoch {newest}, but this node has epoch {}", self.address, self.epoch),
+                message: format!("the {peer} at {} serves epoch {newest}, but this node has epoch {}", self.address, self.epoch),
             }),
-            Some(GateResponse::Down(reason)) => Err(DriverError::unreachable(format!("the gate at {} reports: {reason}", self.address))),
-            None => Err(DriverError::protocol(format!("{} did not send a valid gate response", self.address))),
+            Some(GateResponse::Down(reason)) => Err(DriverError::unreachable(format!("the {peer} at {} reports: {reason}", self.address))),
+            None => Err(DriverError::protocol(format!("{} did not send a valid {peer} response", self.address))),
         }
+    }
+
+    fn connection_lost(&self, peer: &str, error: &io::Error) -> DriverError {
+        DriverError::unreachable(format!("lost the connection to the {peer} at {}: {error}", self.address))
     }
 }
 
 /// Reads exactly up to the end of the line, because the bytes after it come from the device.
-async fn read_line(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+async fn read_line(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut line = vec![];
     while line.last() != Some(&b'\n') && line.len() < RESPONSE_BYTES_MAX {
         line.push(stream.read_u8().await?);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
-//!                          │          ╚═══════ or a driver host on another computer, which runs the process there
+//!                          │          ╚═══════ or a driver host on another computer (host.rs), which runs the process there
 //!                          ╚═ link.rs ════════ the instrument, if the node owns the connection to it
 //! ```
 //!
@@ -13,6 +13,7 @@ mod call;
 pub(crate) mod descriptor;
 mod driver;
 mod failed_getters;
+mod host;
 mod permission;
 mod port;
 mod process;
@@ -20,6 +21,7 @@ mod pushes;
 mod wire;
 
 pub use driver::PythonBus;
+pub use host::{HostDeployment, HostLogin, HostPackage, HostProgress};
 pub use process::{InstalledDrivers, run_driver_process};
 
 use futures::future::BoxFuture;
@@ -38,6 +40,9 @@ pub struct ProgramCredentials {
     pub authority: String,
 }
 
+/// Returns what a node presents to the driver host at an address, or why it cannot connect. It must not block.
+pub type HostLoginSource = Arc<dyn Fn(&str) -> Result<HostLogin, String> + Send + Sync>;
+
 /// A node's settings for running Python drivers.
 #[derive(Clone)]
 pub struct PythonAccess {
@@ -47,6 +52,8 @@ pub struct PythonAccess {
     pub launcher: Option<PathBuf>,
     /// Returns the credentials of a program. Called each time a program starts.
     pub credentials: Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
+    /// Called at each connection to a driver host, and then every second.
+    pub host_login: HostLoginSource,
     /// Returns the remaining time of the owner's lease if it is not renewed. It must not block.
     pub lease_remaining: Arc<dyn Fn() -> Duration + Send + Sync>,
 }
@@ -58,6 +65,7 @@ impl Default for PythonAccess {
             installed: InstalledDrivers::at(None),
             launcher: None,
             credentials: Arc::new(|| Box::pin(async { Ok(ProgramCredentials::default()) })),
+            host_login: Arc::new(|_| Ok(HostLogin::default())),
             lease_remaining: Arc::new(|| Duration::MAX),
         }
     }

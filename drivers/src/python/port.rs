@@ -2,14 +2,16 @@
 //! pushes. Dropping it ends the process.
 //!
 //! Each frame is passed to the socket whole and without blocking. Lease messages and requests therefore cannot interleave, and there is no
-//! await between a write's guard and its frame. A process that lets the socket fill up is treated as dead.
+//! await between a write's guard and its frame. A process that lets the socket fill up is treated as dead. For a paired driver host, the
+//! frame is encrypted in memory first, and TLS keeps nothing for later.
 
 use super::array;
 use super::pushes::PushQueue;
 use super::wire::{self, FromDriverKind, ToDriverKind, pb};
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use rustix::net::{RecvFlags, SendFlags};
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,15 +19,20 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep};
+use tokio_rustls::rustls::ClientConnection;
 
 /// The interval between lease messages, which is a third of the lease renewal interval. The kill timer of the process lags behind the lease
 /// by at most this much. For comparison, 0.3 s of the lease remain after an election.
 const LEASE_EVERY: Duration = Duration::from_millis(100);
 /// The most credit that one lease message returns. It limits a process to 100,000 samples a second, so that it cannot occupy the node.
 const CREDIT_RETURNED_MAX: u32 = 10_000;
+/// The interval at which the condition of [`Port::close_when`] is checked. A user who has changed a pairing does not notice a second.
+const CLOSE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 struct PortShared {
     socket: AsyncFd<OwnedFd>,
+    /// The state of TLS with a paired driver host.
+    tls: Option<Mutex<ClientConnection>>,
     /// The credit to return with the next lease message.
     credit_to_return: AtomicU32,
     /// Returns the boot-clock time at which the process must be killed.
@@ -35,10 +42,24 @@ struct PortShared {
 impl PortShared {
     fn send(&self, kind: ToDriverKind, begin_by: u64) {
         let frame = wire::frame(&pb::ToDriver { kind: Some(kind), begin_by });
-        if rustix::net::send(&self.socket, &frame, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(frame.len()) {
-            // The reader still receives the remaining messages of the process, and then the end of the stream.
-            let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
+        let send_whole =
+            |bytes: &[u8]| rustix::net::send(&self.socket, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) == Ok(bytes.len());
+        let is_sent = match &self.tls {
+            None => send_whole(&frame),
+            Some(tls) => {
+                // The lock is held while sending, because records must arrive in the order of their encryption.
+                let mut tls = tls.lock();
+                encrypt(&mut tls, &frame).is_ok_and(|records| send_whole(&records))
+            }
+        };
+        if !is_sent {
+            self.close();
         }
+    }
+
+    /// The reader still receives the remaining messages of the process, and then the end of the stream.
+    fn close(&self) {
+        let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
     }
 
     fn send_lease(&self, flags: pb::to_driver::Lease) {
@@ -47,6 +68,30 @@ impl PortShared {
         self.credit_to_return.fetch_add(owed - credit, Ordering::Relaxed);
         self.send(ToDriverKind::Lease(pb::to_driver::Lease { until: (self.kill_deadline)(), credit, ..flags }), 0);
     }
+}
+
+fn encrypt(tls: &mut ClientConnection, frame: &[u8]) -> io::Result<Vec<u8>> {
+    tls.set_buffer_limit(None);
+    tls.writer().write_all(frame)?;
+    let mut records = vec![];
+    while tls.wants_write() {
+        tls.write_tls(&mut records)?;
+    }
+    Ok(records)
+}
+
+/// Appends the plain text of the complete records to `incoming`. TLS keeps the start of an incomplete record.
+fn decrypt(tls: &mut ClientConnection, mut records: &[u8], incoming: &mut BytesMut) -> io::Result<()> {
+    while !records.is_empty() {
+        if tls.read_tls(&mut records)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let count = tls.process_new_packets().map_err(io::Error::other)?.plaintext_bytes_to_read();
+        let start = incoming.len();
+        incoming.resize(start + count, 0);
+        tls.reader().read_exact(&mut incoming[start..])?;
+    }
+    Ok(())
 }
 
 /// The reason why a port delivers no more messages.
@@ -84,9 +129,18 @@ pub(super) struct Port {
 
 impl Port {
     #[expect(deprecated, reason = "the replacement is unsafe and needs a guarantee that `OwnedFd` already gives")]
-    pub(super) fn open(socket: OwnedFd, kill_deadline: impl Fn() -> u64 + Send + Sync + 'static) -> io::Result<Self> {
+    pub(super) fn open(
+        socket: OwnedFd,
+        tls: Option<ClientConnection>,
+        kill_deadline: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> io::Result<Self> {
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
-        let shared = Arc::new(PortShared { socket, credit_to_return: AtomicU32::new(0), kill_deadline: Box::new(kill_deadline) });
+        let shared = Arc::new(PortShared {
+            socket,
+            tls: tls.map(Mutex::new),
+            credit_to_return: AtomicU32::new(0),
+            kill_deadline: Box::new(kill_deadline),
+        });
         shared.send_lease(pb::to_driver::Lease::default());
         let weak_shared = Arc::downgrade(&shared);
         tokio::spawn(async move {
@@ -109,6 +163,20 @@ impl Port {
             has_refused_send: false,
             last_received_at: Instant::now(),
         })
+    }
+
+    /// Closes the connection once the condition holds.
+    pub(super) fn close_when(&self, condition: impl Fn() -> bool + Send + 'static) {
+        let weak_shared = Arc::downgrade(&self.shared);
+        tokio::spawn(async move {
+            loop {
+                sleep(CLOSE_CHECK_EVERY).await;
+                let Some(shared) = weak_shared.upgrade() else { return };
+                if condition() {
+                    return shared.close();
+                }
+            }
+        });
     }
 
     /// Sends a frame. A failure is reported by [`Self::next`].
@@ -140,7 +208,10 @@ impl Port {
             let receive = |socket: &OwnedFd| {
                 let mut bytes = [0; 4096];
                 let (count, _) = rustix::net::recv(socket, &mut bytes, RecvFlags::DONTWAIT)?;
-                self.incoming.extend_from_slice(&bytes[..count]);
+                match &self.shared.tls {
+                    None => self.incoming.extend_from_slice(&bytes[..count]),
+                    Some(tls) => decrypt(&mut tls.lock(), &bytes[..count], &mut self.incoming)?,
+                }
                 Ok(count)
             };
             self.shared.socket.async_io(Interest::READABLE, receive).await.ok().filter(|count| *count > 0).ok_or(PortLost::Closed)?;

@@ -52,7 +52,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::NotSecured | E::PersonExists | E::LastAdmin | E::SecretInUse | E::CountersignatureNeeded | E::CannotCountersign => {
             (Code::FailedPrecondition, 409)
         }
-        E::BrowserEditingOff => (Code::FailedPrecondition, 409),
+        E::BrowserEditingOff | E::HostNotPaired | E::HostInstallFailed => (Code::FailedPrecondition, 409),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
         E::RunDataUnavailable => (Code::Unavailable, 503),
         E::RunDataRefused => (Code::FailedPrecondition, 409),
@@ -114,6 +114,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::JoinCodeUnknown
         | E::JoinCodeUsed
         | E::JoinCodeLate
+        | E::PairingCodeInvalid
         | E::SetupCodeNeeded
         | E::AdminSocketOnly => (Code::PermissionDenied, 403),
         E::Internal | E::DiskFull | E::TooManyOpenFiles | E::KeysUnusable | E::DataDirCorrupt | E::DataDirUnusable => (Code::Internal, 500),

@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 const EDITS_MAX: usize = 1_000;
 
 /// Configurations are written and read one at a time, because each takes a thread of its own.
-static CONVERSION_LOCK: Mutex<()> = Mutex::const_new(());
+pub(crate) static CONVERSION_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// The active configuration and the recent versions, copied at one moment.
 pub(crate) struct SiteHistory {

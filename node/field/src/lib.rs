@@ -34,6 +34,12 @@ pub use labkeeper_drivers::line::check as check_patterns;
 pub use labkeeper_drivers::{capabilities, descriptor};
 pub use labkeeper_ownership::earlier_trips::may_have_been_made_safe;
 
+/// Connections to driver hosts, outside a bus.
+pub mod driver_hosts {
+    pub use labkeeper_drivers::DriverError;
+    pub use labkeeper_drivers::python::{HostDeployment, HostLogin, HostPackage, HostProgress};
+}
+
 /// The types with which the API reads a device whose tags a user is choosing.
 pub mod explore {
     pub use labkeeper_drivers::driver::Reading;

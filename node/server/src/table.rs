@@ -19,8 +19,9 @@ use labkeeper_api::presets::{self, capture, compare, restores};
 use labkeeper_api::run_data::{download, read, write};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
-    access, alarms, arrays, audit, cluster, commands, control, device, drain, explore, interlocks, keys, logbook, measure, metrics,
-    notifications, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_time, tree_routing, voters,
+    access, alarms, arrays, audit, cluster, commands, control, device, drain, driver_hosts, explore, interlocks, keys, logbook, measure,
+    metrics, notifications, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
+    tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_proto::Call;
@@ -168,6 +169,16 @@ pub(crate) fn row(call: Call) -> Rpc {
         PlanSite    => unary(VIEW,           site::plan)   .post("/api/v1/site/plan", site_body).large(),
         ApplySite   => unary(CONFIGURE_SITE, site::apply)  .post("/api/v1/site/apply", site_body).large(),
         ProbeDevice => unary(CONFIGURE,      device::probe).grpc_only(),
+
+        // The site configuration as text
+        GetSiteText   => unary(VIEW,           site_text::get)  .grpc_only(),
+        ApplySiteText => unary(CONFIGURE_SITE, site_text::apply).grpc_only().large(),
+
+        // Driver hosts. A host has no credential, so `PairHost` requires a code instead.
+        InviteHost   => unary(always(CONFIGURE_SITE),  driver_hosts::invite).grpc_only(),
+        PairHost     => unary(PUBLIC,                  driver_hosts::pair)  .grpc_only(),
+        GetHost      => unary(VIEW,                    driver_hosts::get)   .grpc_only(),
+        DeployToHost => stream(always(CONFIGURE_SITE), driver_hosts::deploy).large(),
 
         // The forms of the web UI
         GetSiteSchema    => unary(VIEW,           site_edit::schema)  .get("/api/v1/site/schema", no_query),

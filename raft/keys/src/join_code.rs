@@ -35,6 +35,12 @@ impl JoinCode {
         &self.secret
     }
 
+    /// Returns the whole code with the prefix of a driver host's code, so that users can tell the two kinds apart.
+    #[must_use]
+    pub fn for_driver_host(&self) -> String {
+        self.to_string().replacen(PREFIX, "lkh_", 1)
+    }
+
     /// Returns the hash of the secret, which the other side stores.
     #[must_use]
     pub fn hash(&self) -> Fingerprint {

@@ -92,7 +92,8 @@ impl Cluster {
         Ok(self.read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT).await.map(drop)?)
     }
 
-    pub(crate) fn site_now(&self) -> Timestamp {
+    #[must_use]
+    pub fn site_now(&self) -> Timestamp {
         let now = self.shared.clock.now((self.shared.options.clock)());
         // Browsers reject a certificate that is not yet valid. If the site time is ahead of the clocks, the clocks are therefore used for
         // signing.

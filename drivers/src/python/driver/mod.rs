@@ -19,7 +19,7 @@ use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
 use super::pushes::{BATCH_SAMPLES, EXTRA_CREDIT};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
-use super::{ProgramCredentials, run_driver_process};
+use super::{ProgramCredentials, host, run_driver_process};
 use crate::bus::{BusOptions, Restriction};
 use crate::clock::{Clock as _, SystemClock};
 use crate::driver::{
@@ -211,7 +211,7 @@ impl PythonDriver {
         self.port.as_ref().ok_or_else(not_running_error)?.send_lease();
         let pending_credentials = (self.options.protocols.python.credentials)();
         let ProgramCredentials { endpoint, token, authority } = pending_credentials.await.map_err(DriverError::permanent)?;
-        // The connection to a driver host is not encrypted, so the host must have its own token.
+        // A driver host never gets a node's credentials, so it must have its own token.
         let token = if self.python.link == PythonLink::Host { String::new() } else { token };
         let credentials = pb::to_driver::Hello { endpoint, token, authority, ..pb::to_driver::Hello::default() };
         self.request("driver startup", ToDriverKind::Subscribe(credentials), OPEN_MAX).await.map(drop)
@@ -231,6 +231,26 @@ impl PythonDriver {
         Ok(socket.into_std()?.into())
     }
 
+    async fn start_process(&self) -> Result<Port, DriverError> {
+        let socket = self.launch().await;
+        let (link, lease) = (self.python.link, Arc::clone(&self.options.protocols.python.lease_remaining));
+        // The description, which arrives later, shows whether the class subscribes to tags.
+        let (needs_timer, subscribes) = (self.needs_kill_timer(), Arc::clone(&self.subscribes));
+        let kill_deadline =
+            move || if needs_timer || (!link.has_address() && subscribes.load(Ordering::Relaxed)) { boot_ns_after(&*lease) } else { 0 };
+        socket.and_then(|socket| Port::open(socket, None, kill_deadline)).map_err(|error| cannot_start_error(&error))
+    }
+
+    /// Connects to the device's driver host. The connection ends when the host's pairing is changed or removed.
+    async fn connect_to_host(&self) -> Result<Port, DriverError> {
+        let (host_login, address) = (Arc::clone(&self.options.protocols.python.host_login), self.device.address.clone());
+        let login = host_login(&address).map_err(DriverError::unreachable)?;
+        let (stream, tls) = host::connect(&self.link, &login).await?;
+        let port = stream.into_std().and_then(|socket| Port::open(socket.into(), tls, || 0)).map_err(|error| cannot_start_error(&error))?;
+        port.close_when(move || !host_login(&address).is_ok_and(|current| current.keys == login.keys));
+        Ok(port)
+    }
+
     /// Starts the process, and fetches the description of its class.
     async fn start(&mut self) -> Result<(), DriverError> {
         let PythonOptions { digest, class: class_name, link, link_options, settings, .. } = self.python.clone();
@@ -239,15 +259,9 @@ impl PythonDriver {
         } else {
             ProgramCredentials::default()
         };
-        let socket = if link == PythonLink::Host { self.link.open().await?.into_std().map(Into::into) } else { self.launch().await };
-        let lease = Arc::clone(&self.options.protocols.python.lease_remaining);
-        // The description, which arrives later, shows whether the class subscribes to tags.
-        let (needs_timer, subscribes) = (self.needs_kill_timer(), Arc::clone(&self.subscribes));
-        let kill_deadline =
-            move || if needs_timer || (!link.has_address() && subscribes.load(Ordering::Relaxed)) { boot_ns_after(&*lease) } else { 0 };
-        let port = socket.and_then(|socket| Port::open(socket, kill_deadline));
+        let port = if link == PythonLink::Host { self.connect_to_host().await? } else { self.start_process().await? };
         self.end_process();
-        self.port = Some(port.map_err(|error| DriverError::unreachable(format!("cannot start the driver process: {error}")))?);
+        self.port = Some(port);
         let needs_link_support = link.is_opened_by_runtime() || !link_options.is_empty();
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
@@ -375,6 +389,10 @@ impl PythonDriver {
         let message = || format!("{} has no {member_kind} {name}; generate its tags with `labkeeper driver tags`", self.python.class);
         available.iter().all(|member| member != name.as_str()).then(message)
     }
+}
+
+fn cannot_start_error(error: &io::Error) -> DriverError {
+    DriverError::unreachable(format!("cannot start the driver process: {error}"))
 }
 
 fn not_running_error() -> DriverError {

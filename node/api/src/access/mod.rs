@@ -178,7 +178,7 @@ pub async fn remove_secret(services: &Services, request: v1::RemoveSecretRequest
 }
 
 impl Services {
-    async fn commit_access_op(&self, op: AccessOp, reason: &str, id: &str) -> AccessOpResult {
+    pub(crate) async fn commit_access_op(&self, op: AccessOp, reason: &str, id: &str) -> AccessOpResult {
         self.require_keys()?;
         let command = with_request_id(id, Operation::Access(op).into_command(RequestOrigin::new(caller().name(""), reason)))?;
         Ok(v1::AccessDeedResponse { log_index: commit_and_wait(&self.cluster, command).await? })

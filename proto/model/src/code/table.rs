@@ -534,4 +534,13 @@ error_codes! {
     HttpCertificateUnusable = 8114, "http_certificate_unusable",
         "The certificate for the web UI, or its private key, cannot be used.",
         "Give PEM files that the node can read: the certificate followed by its chain, and its key without a passphrase.";
+    PairingCodeInvalid = 8115, "pairing_code_invalid",
+        "The pairing code of a driver host is unknown, used or expired.",
+        "Create a new code with `labkeeper driver invite HOST:PORT`. Using it also ends any other pairing of that address.";
+    HostNotPaired = 8116, "host_not_paired",
+        "The driver host is not paired with the site.",
+        "Pair it with `labkeeper driver invite HOST:PORT`.";
+    HostInstallFailed = 8117, "host_install_failed",
+        "A driver host could not install or load the driver's code.",
+        "Correct the cause, and deploy again. The host keeps running its present code.";
 }

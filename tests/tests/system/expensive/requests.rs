@@ -137,7 +137,12 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
             edits: vec![v1::KeyEdit { path: vec!["devices".into()], json: long_text() }]
         }),
         ExploreDevice => request!(ExploreDeviceRequest { json: long_text() }),
-        GetSiteSchema | ListSiteVersions => Request::default().succeeds(),
+        ApplySiteText => request!(ApplySiteTextRequest { text: long_text(), dry_run: true }),
+        InviteHost => request!(InviteHostRequest { address: long_text() }),
+        PairHost => request!(PairHostRequest { secret: short_text().into_bytes() }),
+        GetHost => request!(GetHostRequest { address: long_text() }).succeeds(),
+        DeployToHost => request!(DeployToHostRequest { address: "a:1".into(), digest: "0".repeat(32), archive: long_text().into_bytes() }),
+        GetSiteText | GetSiteSchema | ListSiteVersions => Request::default().succeeds(),
         ListAlarms => request!(ListAlarmsRequest { all: true }).query("all=true").succeeds(),
         WatchAlarms => request!(WatchAlarmsRequest { all: true }).succeeds(),
         ListAlarmJournal => request!(ListAlarmJournalRequest { limit: u32::MAX }).query("limit=1000").succeeds(),

@@ -14,7 +14,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, twin
+/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, invite, unpair, twin
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct DriverArgs {
@@ -25,12 +25,14 @@ pub(crate) struct DriverArgs {
     client: ClientArgs,
 }
 
-/// Returns the arguments of the Python tool. `deploy` contacts the site through this program, so it also gets the program's path and the
-/// client options. They come first, so that the same options after `deploy` take precedence.
+/// Returns the arguments of the Python tool. The commands that contact the site also get the client options, and `deploy` gets this
+/// program's path. They come first, so that the same options after the command take precedence.
 fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
     let mut arguments = args.arguments;
     if arguments.first().is_some_and(|command| command == "deploy") {
         arguments.insert(1, program_option());
+    }
+    if arguments.first().is_some_and(|command| ["deploy", "invite", "unpair"].iter().any(|name| command == *name)) {
         arguments.insert(1, OsString::from(format!("--endpoint={}", args.client.endpoint.join(","))));
         arguments.insert(1, OsString::from(format!("--timeout={}ms", args.client.timeout.as_millis().max(1))));
         if let Some(actor) = args.client.actor {
