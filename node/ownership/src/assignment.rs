@@ -18,9 +18,14 @@
 use crate::takeover::Takeover;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
 use labkeeper_model::site::Verify;
-use labkeeper_model::{CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId};
+use labkeeper_model::{CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long an inherited command waits for its device after its deadline, because a reading may still verify it. It covers the start of a
+/// Python process on a computer that has just booted.
+pub const INHERITED_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// What to do with a segment that is granted to this node's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +108,12 @@ pub fn steps(
 /// different tags do not wait for each other, and nothing waits for a ramp that has started. A stop waits for nothing.
 #[must_use]
 pub fn commands(machine: &Machine, segment: &str, takeover: &Takeover) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
-    commands_from(machine, segment, takeover, &mut 0, |_| false)
+    commands_from(machine, segment, takeover, &mut 0, |_| false, |_| false)
 }
 
 /// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have returned. A new setpoint then costs the same
-/// however many others are open. A cursor of 0 skips nothing. A command that `has_job` is left out, but others still wait for it.
+/// however many others are open. A cursor of 0 skips nothing. A command that `has_job` is left out, but others still wait for it. A
+/// command that [`is_overdue`] waits for nothing, because its job can only end it.
 #[must_use]
 pub fn commands_from(
     machine: &Machine,
@@ -115,6 +121,7 @@ pub fn commands_from(
     takeover: &Takeover,
     cursor: &mut LogIndex,
     has_job: impl Fn(&CommandId) -> bool,
+    is_overdue: impl Fn(&TagCommand) -> bool,
 ) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
     // An action depends on all earlier commands.
     let has_action = machine.outstanding_from(segment, *cursor).any(|record| record.kind == CommandKind::Action);
@@ -123,20 +130,32 @@ pub fn commands_from(
     let (mut with_command, mut with_action, mut ready) = (BTreeSet::new(), BTreeSet::new(), vec![]);
     for record in machine.outstanding_from(segment, from) {
         let (device, is_action, is_stop) = (record.tag.device(), record.kind == CommandKind::Action, machine.is_stop(record));
-        if !is_stop && (!takeover.is_enabled(device) || machine.hold(&record.tag).is_some()) {
-            *cursor = record.log_index.min(*cursor);
-            continue;
-        }
+        let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold(&record.tag).is_none());
         let blocked = if is_action { &with_command } else { &with_action };
-        if (is_stop || !blocked.contains(device)) && !has_job(&record.id) {
+        let is_next = is_allowed && (is_stop || !blocked.contains(device));
+        if !has_job(&record.id) && (is_next || is_overdue(record)) {
             ready.extend(with_verification(machine, record));
         }
-        if has_action && is_in_progress(machine, record) {
+        if !is_allowed {
+            *cursor = record.log_index.min(*cursor);
+        } else if has_action && is_in_progress(machine, record) {
             with_command.insert(device);
             with_action.extend(is_action.then_some(device));
         }
     }
     ready
+}
+
+/// Returns whether a command has waited too long for its turn or its device. Only the owner can end it, and its job writes nothing after
+/// the deadline. A ramp that has started has no deadline. `inherited_for` is how long this owner has had an inherited command.
+#[must_use]
+pub fn is_overdue(machine: &Machine, record: &TagCommand, now: Timestamp, inherited_for: Option<Duration>) -> bool {
+    let has_ramp_started = || record.state() == CommandState::Dispatched && is_ramp(machine, record);
+    now >= record.deadline && inherited_for.is_none_or(|time| time >= INHERITED_WAIT_MAX) && !has_ramp_started()
+}
+
+fn is_ramp(machine: &Machine, record: &TagCommand) -> bool {
+    record.ramp_per_s.is_some() || machine.site().tag(&record.tag).is_some_and(|(_, tag)| tag.ramp_per_s.is_some())
 }
 
 fn with_verification(machine: &Machine, record: &Arc<TagCommand>) -> Option<(Arc<TagCommand>, Option<Verify>)> {
@@ -146,10 +165,9 @@ fn with_verification(machine: &Machine, record: &Arc<TagCommand>) -> Option<(Arc
 
 /// Returns whether later commands may have to wait for this one.
 fn is_in_progress(machine: &Machine, record: &TagCommand) -> bool {
-    let ramps = || record.ramp_per_s.is_some() || machine.site().tag(&record.tag).is_some_and(|(_, tag)| tag.ramp_per_s.is_some());
     match (record.kind, record.state()) {
         (_, CommandState::Committed) | (CommandKind::Action, CommandState::Dispatched) => true,
-        (CommandKind::Setpoint, CommandState::Dispatched) => !ramps(),
+        (CommandKind::Setpoint, CommandState::Dispatched) => !is_ramp(machine, record),
         _ => false,
     }
 }

@@ -182,16 +182,26 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
         commands(machine, "cryo", takeover).into_iter().map(|(record, _)| record.id.0[0]).collect()
     };
     assert_eq!(executable(&machine, &takeover), [0; 0], "the chiller was not read");
+    let overdue = |now_ms, inherited_for| {
+        let is_overdue = |record: &TagCommand| is_overdue(&machine, record, Timestamp::from_millis(now_ms), inherited_for);
+        commands_from(&machine, "cryo", &takeover, &mut 0, |_| false, is_overdue).len()
+    };
+    assert_eq!([overdue(8_999, None), overdue(9_000, None)], [0, 2], "a job ends a command at its deadline");
+    assert_eq!([overdue(9_000, Some(Duration::ZERO)), overdue(9_000, Some(INHERITED_WAIT_MAX))], [0, 2]);
     let mut cursor = 0;
-    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false).is_empty());
+    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false, |_| false).is_empty());
     takeover.handle_read(&name("chiller"), vec![], Timestamp::default());
     assert_eq!(executable(&machine, &takeover), [1, 3]);
     assert_eq!(
-        [(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false).len()),
+        [(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false, |_| false).len()),
         [2, 0],
         "a cursor returns each once"
     );
-    assert_eq!(commands_from(&machine, "cryo", &takeover, &mut 0, |id| id.0[0] == 1).len(), 1, "a command with a job is left out");
+    assert_eq!(
+        commands_from(&machine, "cryo", &takeover, &mut 0, |id| id.0[0] == 1, |_| false).len(),
+        1,
+        "a command with a job is left out"
+    );
 
     let owner = machine.ownership("cryo").owner.expect("an owner");
     open_session(&mut machine, owner);

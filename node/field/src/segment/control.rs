@@ -19,7 +19,7 @@ use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
 use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
-use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
+use labkeeper_machine::{LogCommand, ReconcileOutcome, TagCommand, TakeoverReport};
 use labkeeper_model::{CommandId, ErrorCode, LogIndex, Name, Quality, TagPath, Value};
 use labkeeper_ownership::assignment;
 use labkeeper_ownership::earlier_trips::EarlierTrips;
@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{Id, JoinSet};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How often the takeover's timeout is checked. It is a tenth of the delay that a user would notice in a takeover.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -114,6 +114,8 @@ struct Control {
     /// The log index that was applied when this task started. Commands up to this index are inherited, because an earlier owner may have
     /// started them (A7).
     inherited_until: LogIndex,
+    /// When this task started, or an edit last interrupted a job.
+    inherited_at: Instant,
     takeover: Takeover,
     earlier_trips: EarlierTrips,
     /// The running command jobs. There is at most one per tag, because a newer setpoint supersedes the older one.
@@ -141,6 +143,7 @@ impl Control {
         Self {
             segment,
             inherited_until,
+            inherited_at: Instant::now(),
             takeover,
             earlier_trips,
             jobs,
@@ -158,10 +161,14 @@ impl Control {
         let old = std::mem::replace(&mut self.segment, Arc::clone(&segment));
         let next = Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         self.takeover.reconfigure(next, |device| segment.continues(&old, device));
+        let interrupted_before = self.interrupted.len();
         segment.context.cluster.read(|machine| {
             let has_restarted = |tag: &TagPath| Name::new(tag.device()).is_ok_and(|device| !segment.continues(&old, &device));
             self.interrupted.extend(self.started.keys().filter(|id| machine.command(id).is_some_and(|record| has_restarted(&record.tag))));
         });
+        if self.interrupted.len() > interrupted_before {
+            self.inherited_at = Instant::now();
+        }
     }
 
     /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
@@ -325,7 +332,11 @@ impl Control {
                 return vec![];
             }
             let has_job = |id: &CommandId| self.started.get(id).is_some_and(|running| running.is_some() || !self.interrupted.contains(id));
-            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job)
+            let is_overdue = |record: &TagCommand| {
+                let is_inherited = self.interrupted.contains(&record.id) || record.log_index <= self.inherited_until;
+                assignment::is_overdue(machine, record, clock::now(), is_inherited.then(|| self.inherited_at.elapsed()))
+            };
+            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job, is_overdue)
         });
         for (record, verification) in executable {
             let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record)) else { continue };
