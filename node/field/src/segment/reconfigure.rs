@@ -7,7 +7,7 @@
 //! | all changed or removed | closed, and opened again if needed | closed in order |
 
 use labkeeper_drivers::descriptor;
-use labkeeper_model::site::{DeviceSpec, Fencing, Priority, SiteSpec, TagDisplay, has_same_reading};
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, Priority, SiteSpec, TagDisplay, has_same_reading};
 use labkeeper_model::{Name, TagPath};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,6 +103,8 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.record = None;
         tag.was.clear();
     }
+    // No pause is the default without RTU framing.
+    device.modbus.pause = device.modbus.pause.filter(|pause| !pause.is_zero() || device.driver == DriverKind::ModbusRtu);
     DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, simulate: None, ..device }
 }
 
@@ -113,7 +115,8 @@ fn gate(device: &DeviceSpec) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{Access, DriverKind, TagSpec};
+    use labkeeper_model::site::{Access, TagSpec};
+    use std::time::Duration;
 
     /// Returns whether all devices keep running, and whether the connection stays open, when one device is changed.
     fn effect_at(driver: DriverKind, has_neighbour: bool, change: fn(&mut DeviceSpec)) -> (bool, bool) {
@@ -151,6 +154,13 @@ mod tests {
         };
         assert_eq!(effect_of(change), (true, true));
         assert_eq!(effect_of(|plug| plug.simulate = Some("bank".into())), (true, true));
+    }
+
+    #[test]
+    fn default_pause_does_not_restart_the_device() {
+        let change = |plug: &mut DeviceSpec| plug.modbus.pause = Some(Duration::ZERO);
+        assert_eq!(effect_at(DriverKind::ModbusTcp, false, change), (true, true));
+        assert_eq!(effect_at(DriverKind::ModbusRtu, false, change), (false, false));
     }
 
     #[test]
