@@ -20,7 +20,7 @@ pub(crate) mod grid;
 mod import;
 mod inherited;
 pub(crate) mod read;
-mod register_map;
+pub(crate) mod register_map;
 mod variables;
 
 pub use export::export;

@@ -223,7 +223,7 @@ fn new_row_in_tags_file_creates_a_tag() {
         ("tag,unit\ncryo/bank/lavel,V\n", "s.csv:2: tag: the site has no tag cryo/bank/lavel, and a new one needs a register and a type;"),
         ("tag,register,type\ncryo/bnak/x,input:9,f32\n", "s.csv:2: tag: the site has no device cryo/bnak; add it"),
         ("tag,register,type\nhall/bank/x,input:9,f32\n", "s.csv:2: tag: the site has no device hall/bank; add it"),
-        ("tag,register,type\ncryo/bank/x,40001,f32\n", "s.csv:2: register: \"40001\" is not a register;"),
+        ("tag,register,type\ncryo/bank/x,40001,f32\n", "s.csv:2: register: \"40001\" is not a register; write \"holding:0\""),
     ];
     for (csv, expected) in cases {
         assert!(import_errors(csv).starts_with(expected), "{csv}\n{}", import_errors(csv));

@@ -1,11 +1,23 @@
 //! Parses the addresses of Modbus registers, in `site.toml` and in CSV files.
 
+use crate::spreadsheet::register_map::address::parse_modicon;
 use crate::values::InvalidValue;
 use labkeeper_model::site::{Bits, Register, RegisterSource, ValueType};
 
 pub(super) fn whole_register(text: &str) -> Result<Register, InvalidValue> {
-    let remedy = "write coil, discrete, input or holding with a zero-based address, like \"holding:10\"";
-    Register::parse(text).ok_or_else(|| InvalidValue::new(format!("{text:?} is not a register"), remedy))
+    Register::parse(text).ok_or_else(|| {
+        let remedy = match from_modicon(text) {
+            Some(register) => format!("write \"{register}\", which most manuals call {text}"),
+            None => "write coil, discrete, input or holding with a zero-based address, like \"holding:10\"".to_owned(),
+        };
+        InvalidValue::new(format!("{text:?} is not a register"), remedy)
+    })
+}
+
+/// Returns the register that a number such as 40001 usually means.
+fn from_modicon(text: &str) -> Option<Register> {
+    let (table, number) = parse_modicon(text)?;
+    Some(Register { table, address: number.checked_sub(1)?.try_into().ok()? })
 }
 
 /// Parses a register address with optional bits: `holding:12`, `holding:12.3`, `input:31.8-15`.

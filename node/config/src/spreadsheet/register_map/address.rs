@@ -49,7 +49,7 @@ pub(super) fn read(cell: &str, table: Option<Table>, numbering: Numbering) -> Re
 }
 
 /// Parses a number in Modicon notation, where the first digit selects the table.
-fn parse_modicon(text: &str) -> Option<(Table, u32)> {
+pub(crate) fn parse_modicon(text: &str) -> Option<(Table, u32)> {
     let (first, rest) = text.split_at_checked(1)?;
     let table = match first {
         "0" => Table::Coil,

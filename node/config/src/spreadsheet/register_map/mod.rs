@@ -6,7 +6,7 @@
 //!
 //! An existing tag therefore keeps the settings that the table does not cover, and importing the same table again changes nothing.
 
-mod address;
+pub(crate) mod address;
 mod headers;
 mod text_length;
 mod vocabulary;
