@@ -1,6 +1,6 @@
 //! Lists the secrets that a site configuration refers to, and redacts the credentials that it contains literally.
 
-use super::{EpicsWrites, HeaderSource, SiteSpec, Webhook};
+use super::{EpicsWrites, HeaderSource, RouteSpec, SiteSpec, Webhook};
 use crate::Name;
 
 /// Replaces redacted text. It is not valid in a URL or as JSON, so a redacted configuration is rejected if it is applied.
@@ -49,6 +49,18 @@ impl SiteSpec {
         }
         self
     }
+
+    /// Returns the routes from which [`Self::redacted`] has removed something.
+    #[must_use]
+    pub fn redacted_routes(&self) -> Vec<Name> {
+        let is_mark = |text: &String| text.chars().eq([REDACTION_MARK]);
+        let is_redacted = |route: &RouteSpec| {
+            matches!(&route.webhook, Some(Webhook::Url(url)) if url.ends_with(REDACTION_MARK))
+                || route.template.as_ref().is_some_and(is_mark)
+                || route.headers.values().any(|source| matches!(source, HeaderSource::Text(text) if is_mark(text)))
+        };
+        self.routes.iter().filter(|(_, route)| is_redacted(route)).map(|(name, _)| name.clone()).collect()
+    }
 }
 
 fn redacted_url(url: &str) -> String {
@@ -60,7 +72,7 @@ fn redacted_url(url: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::site::{RouteSpec, check};
+    use crate::site::check;
 
     #[test]
     fn redacted_url_shows_only_the_server() {

@@ -8,7 +8,7 @@ use crate::output::{JsonLayout, Output, note, value};
 use labkeeper_config::{ConfigError, pull, read_text};
 use labkeeper_machine::diff;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{ErrorCode, Name, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::site_edit_service_client::SiteEditServiceClient;
 use serde::Serialize;
@@ -52,14 +52,21 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     let own = load(&args.file)?.site;
     let (plan, _) = plan_for_level(&args.client, &mut own.clone()).await?;
     // A node that has no version yet returns no configuration.
-    let (version, Some(active)) = fetch_version(&args.client, plan.base_version).await? else {
+    let (version, Some(mut active)) = fetch_version(&args.client, plan.base_version).await? else {
         return Err(CliError::failed_with(ErrorCode::BadRequest, "the site has no configuration yet", "run `labkeeper site apply FILE`"));
     };
-    let base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
-        _ if args.all => own,
-        Some(oldest) => closest_version(&args.client, &own, oldest).await?.unwrap_or(own),
+    let mut base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
+        _ if args.all => own.clone(),
+        Some(oldest) => closest_version(&args.client, &own, oldest).await?.unwrap_or_else(|| own.clone()),
         None => active.clone(),
     };
+    let hidden = active.redacted_routes();
+    keep_routes(&mut active, &own, &hidden);
+    let hidden_before = base.redacted_routes();
+    keep_routes(&mut base, &own, &[hidden_before, hidden.clone()].concat());
+    for route in &hidden {
+        note(format!("notify.{route} is neither pulled nor compared, because reading its webhook needs the configure permission"));
+    }
     let pulled = pull((&text, &name), &base, &active)?;
     let is_written = !args.dry_run && pulled.text != text;
     if is_written {
@@ -79,6 +86,12 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         unapplied.iter().for_each(|change| note(format!("  {change}")));
     }
     Ok(())
+}
+
+/// Replaces these routes of a version with those of the file, so that a pull leaves them as they are.
+fn keep_routes(version: &mut SiteSpec, own: &SiteSpec, routes: &[Name]) {
+    version.routes.retain(|name, _| !routes.contains(name));
+    version.routes.extend(own.routes.iter().filter(|(name, _)| routes.contains(name)).map(|(name, route)| (name.clone(), route.clone())));
 }
 
 /// Returns the version before `undone` that differs least from the file. The file may also lack earlier edits that it does not undo,
