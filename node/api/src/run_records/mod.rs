@@ -19,6 +19,7 @@ use labkeeper_raft::codec::runs::device_from_wire;
 use labkeeper_raft::run_blocking;
 use prost::Message as _;
 use search::Search;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The number of runs in a page if the client sets none. It fills a screen twice.
@@ -158,15 +159,22 @@ pub async fn list(cluster: &Proposals, request: v1::ListRunsRequest) -> Result<v
 fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1::ListRunsResponse {
     let mut budget = PageBudget::new(limit);
     let mut runs: Vec<v1::RunRecord> = Vec::new();
+    let (mut names, is_first_page) = (BTreeSet::new(), before == u64::MAX);
     loop {
         let batch: Vec<Arc<RunRecord>> = cluster.read(|machine| machine.run_records().before(before).take(SEARCH_BATCH).cloned().collect());
-        let Some(oldest) = batch.last() else { return v1::ListRunsResponse { runs, next_before_id: 0 } };
+        let Some(oldest) = batch.last() else {
+            let warning = if runs.is_empty() && is_first_page { search.unknown_parameter(&names) } else { None };
+            return v1::ListRunsResponse { runs, next_before_id: 0, warning: warning.unwrap_or_default() };
+        };
         before = oldest.id;
+        if runs.is_empty() {
+            search.add_parameter_names(&batch, &mut names);
+        }
         for record in batch.iter().filter(|record| search.matches(record)) {
             let is_queued = record.state == RunState::Queued;
             let run = if is_queued { cluster.read(|machine| describe(machine, record)) } else { record_to_wire(record) };
             if !budget.try_add(run.encoded_len()) {
-                return v1::ListRunsResponse { runs, next_before_id: record.id.saturating_add(1) };
+                return v1::ListRunsResponse { runs, next_before_id: record.id.saturating_add(1), warning: String::new() };
             }
             runs.push(run);
         }

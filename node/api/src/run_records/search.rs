@@ -7,13 +7,17 @@ use labkeeper_proto::v1;
 use labkeeper_raft::codec::run_records::state_from_wire;
 use labkeeper_raft::codec::runs::device_from_wire;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Maximum number of words, and of conditions. Each is checked against up to 100,000 records.
 const TERMS_MAX: usize = 20;
 /// Maximum length of the words together, and of a condition. It fits a parameter's name with its longest text.
 const TERM_LEN_MAX: usize = 1_100;
+/// Maximum number of parameters that a warning lists. They fill two or three lines.
+const LISTED_NAMES_MAX: usize = 20;
 /// The operators with the orderings that satisfy them. An operator comes before those that are its prefix.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
     ("==", &[Ordering::Equal]),
@@ -93,6 +97,26 @@ impl Search {
             && self.requested_unix_ns.contains(&record.requested.0)
             && self.conditions.iter().all(is_met)
             && (self.words.is_empty() || self.has_all_words(record))
+    }
+
+    /// Collects the names for [`Self::unknown_parameter`]: those that a condition has, and some others.
+    pub(super) fn add_parameter_names(&self, records: &[Arc<RunRecord>], names: &mut BTreeSet<String>) {
+        let searched =
+            records.iter().filter(|record| !self.conditions.is_empty() && (self.program.is_none() || self.program == record.program));
+        for name in searched.flat_map(|record| record.parameters.keys()) {
+            let is_wanted = names.len() < LISTED_NAMES_MAX || self.conditions.iter().any(|condition| condition.name == *name);
+            if is_wanted && !names.contains(name) {
+                names.insert(name.clone());
+            }
+        }
+    }
+
+    /// Returns a warning if the runs have parameters, but none has that of a condition. A script may search before its first such run, so
+    /// this is no error.
+    pub(super) fn unknown_parameter(&self, names: &BTreeSet<String>) -> Option<String> {
+        let unknown = self.conditions.iter().find(|condition| !names.is_empty() && !names.contains(&condition.name))?;
+        let known: Vec<&str> = names.iter().map(String::as_str).collect();
+        Some(format!("the runs have no parameter {:?}; their parameters include {}", unknown.name, known.join(", ")))
     }
 
     fn has_all_words(&self, record: &RunRecord) -> bool {

@@ -75,6 +75,9 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
         request.limit = request.limit.saturating_sub(u32::try_from(page.runs.len()).unwrap_or(u32::MAX));
         request.before_id = page.next_before_id;
         runs.extend(page.runs);
+        if !page.warning.is_empty() {
+            note(format!("warning: {}", page.warning));
+        }
         if request.limit == 0 || request.before_id == 0 {
             break;
         }
