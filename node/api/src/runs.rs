@@ -34,7 +34,8 @@ pub async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::
     }
     let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
     // This is read first, so that a run that is shown as resumed has its extended waits.
-    let suspended = cluster.read(|machine| machine.suspension(&Work::Program(device.clone())).is_some());
+    let work = [Work::Program(device.clone()), Work::Actor(device.clone())];
+    let suspended = cluster.read(|machine| work.iter().any(|work| machine.suspension(work).is_some()));
     let (found, record, finished_start) = cluster.read(|machine| {
         let found = machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len()));
         let idle_queue = machine.run_records().queues.get(&device).filter(|queue| queue.current.is_none());

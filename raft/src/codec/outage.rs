@@ -8,7 +8,7 @@ use labkeeper_proto::v1;
 use std::time::Duration;
 
 fn work_from_wire(text: &str) -> Result<Work, ConvertError> {
-    Work::parse(text).ok_or_else(|| ConvertError::new("work", "it must name a program, a restore or a ramp"))
+    Work::parse(text).ok_or_else(|| ConvertError::new("work", "it must name a program, an actor, a restore or a ramp"))
 }
 
 pub(super) fn check_to_wire(check: &OutageCheck) -> v1::OutageCheckRecord {

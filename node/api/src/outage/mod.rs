@@ -57,7 +57,7 @@ pub async fn end(services: &Services, request: v1::ResolveWorkRequest) -> Result
 /// Fails if the item is not suspended, the decision is refused, or no quorum commits it in time.
 async fn resolve(services: &Services, request: v1::ResolveWorkRequest, resume: bool) -> Result<v1::ResolveWorkResponse, ApiError> {
     let v1::ResolveWorkRequest { name, id, actor, reason } = request;
-    let message = "name: expected program/DEVICE, restore/ID or ramp/TAG, as `labkeeper outage` lists them";
+    let message = "name: expected program/DEVICE, actor/DEVICE, restore/ID or ramp/TAG, as `labkeeper outage` lists them";
     let work = Work::parse(&name).ok_or_else(|| ApiError::new(ErrorCode::BadRequest, message))?;
     let command = Operation::ResolveOutage { work: work.clone(), resume }.into_command(RequestOrigin::new(actor.clone(), reason.clone()));
     commit_and_wait(&services.cluster, with_request_id(&id, command)?).await?;
@@ -98,6 +98,15 @@ fn describe(machine: &Machine, work: &Work) -> Option<String> {
             None => format!("Program {device}, before its first step"),
         },
         Work::Restore(id) => describe_restore(machine.find_restore(id)?)?,
+        Work::Actor(device) => {
+            let timers = machine.running_timers(device);
+            let names: Vec<&str> = timers.iter().filter_map(|due| due.tag().strip_suffix("_due")).collect();
+            match names.as_slice() {
+                [] => format!("Waiting messages of the actor {device}"),
+                [name] => format!("Timer {name} of the actor {device}"),
+                _ => format!("Timers {} of the actor {device}", names.join(", ")),
+            }
+        }
         Work::Ramp(tag) => {
             let setpoint = machine.setpoint(tag)?;
             format!("Ramp of {tag} to {} by {}", setpoint.value, setpoint.actor)

@@ -1,10 +1,11 @@
 //! Maintains this node's files of runs in the background: fetches those of the segments whose history it keeps, merges small files, and
-//! deletes the files of deleted runs.
+//! deletes the files of deleted runs. It also reports the last rows of a run whose client has died.
 
 use super::file_sync::{COMPARE_INTERVAL, PIECE_PAUSE};
 use super::run_files::{RunFiles, keeps};
-use labkeeper_history::runs::files::{RunFile, RunKey, essential};
-use labkeeper_machine::Machine;
+use labkeeper_history::runs::files::{RunFile, RunKey, essential, last_rows};
+use labkeeper_machine::run_records::{Parameters, RunOp, RunReport};
+use labkeeper_machine::{Machine, Operation, RequestOrigin};
 use labkeeper_model::{CommandId, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_recorder::RunStore;
@@ -120,12 +121,15 @@ struct Tidying {
     pending: BTreeSet<RunKey>,
     /// The last id and the number of the records when the retention was last applied.
     records: Option<(u64, usize)>,
+    /// The ended runs whose records may have fewer rows than their files.
+    uncounted: BTreeSet<RunKey>,
 }
 
 async fn tidy_forever(files: &RunFiles, store: &Arc<RunStore>) {
     let mut tidying = Tidying::default();
     loop {
         sleep(ROUND_PAUSE).await;
+        tidying.report_rows(files, store).await;
         let (files, store) = (files.clone(), store.clone());
         let round = spawn_blocking(move || {
             let result = tidying.round(&files, &store);
@@ -149,7 +153,10 @@ impl Tidying {
         let mut result = self.apply_retention(files, store);
         self.pending.retain(|run| match files.cluster.read(|machine| listing(machine, *run)) {
             Listing::Listed { has_ended, .. } => match store.compact(*run, has_ended) {
-                Ok(has_merged) => has_merged || !has_ended,
+                Ok(has_merged) => {
+                    self.uncounted.extend(has_ended.then_some(*run));
+                    has_merged || !has_ended
+                }
                 Err(error) => {
                     result = Err(error);
                     true
@@ -159,6 +166,30 @@ impl Tidying {
             Listing::Deleted | Listing::Taken => false,
         });
         result
+    }
+
+    /// A client reports its rows only twice a minute, and at its end. A program's run ends with an exact report.
+    async fn report_rows(&mut self, files: &RunFiles, store: &RunStore) {
+        while let Some(run) = self.uncounted.first().copied() {
+            let rows = last_rows(&store.files(run)).map_or(0, |last| last.rows().end);
+            let is_behind =
+                |machine: &Machine| machine.run_record(run.id).is_some_and(|record| record.program.is_none() && record.rows < rows);
+            if files.cluster.read(is_behind) {
+                let report = RunReport {
+                    id: run.id,
+                    rows,
+                    parameters: Parameters::new(),
+                    warning: String::new(),
+                    end: None,
+                    message: String::new(),
+                };
+                let command = Operation::Run(RunOp::Report(report)).into_command(RequestOrigin::new("labkeeper", ""));
+                if files.cluster.propose(command, Instant::now() + ROUND_PAUSE).await.is_err() {
+                    return;
+                }
+            }
+            self.uncounted.remove(&run);
+        }
     }
 
     fn apply_retention(&mut self, files: &RunFiles, store: &RunStore) -> io::Result<()> {

@@ -2,7 +2,9 @@
 //! compile.
 
 use super::{AccessOp, Credential, Identity};
+use crate::outage::Work;
 use crate::reply::Rejection;
+use crate::run_records::RunOp;
 use crate::{AlarmOp, ClientRequest, ControlOp, FeatureLevel, InterlockOp, LogCommand, Machine, Operation, RampOp};
 use labkeeper_model::access::{AccessTarget, Permission, Role};
 use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value, msg};
@@ -35,6 +37,10 @@ impl Machine {
             // This is the leader's own correction. On a site that requires authentication, a client's request always carries its
             // credential.
             (None, Operation::CorrectTime { .. }) => return Ok(None),
+            // A node corrects the number of rows of a run whose client has died. A report changes nothing else in an ended run.
+            (None, Operation::Run(RunOp::Report(report))) if self.run_record(report.id).is_some_and(|run| run.state.has_ended()) => {
+                return Ok(None);
+            }
             (None, _) if self.requires_auth() => msg!(token_missing),
             (None, _) => return Ok(None),
         };
@@ -68,8 +74,8 @@ impl Machine {
             Operation::CancelRestore { .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::ResolveOutage { work, resume } => {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
-                // Any operator may stop a ramp or a restore. The cleanup of a program writes to devices.
-                let may_write = *resume || matches!(work, crate::outage::Work::Program(_));
+                // Any operator may stop a ramp or a restore. The cleanup of a program writes to devices, and a timer may switch one off.
+                let may_write = *resume || matches!(work, Work::Program(_) | Work::Actor(_));
                 if may_write { self.tags_to_start(work).iter().try_for_each(operate) } else { Ok(()) }
             }
             Operation::StartRestore(request) => {

@@ -129,9 +129,15 @@ impl Machine {
         }
         self.audit_outcome(&record);
         let phase = self.command_phase(&record);
+        let may_undo = before == CommandState::Committed && record.kind == CommandKind::Setpoint && record.probe_before.is_some();
+        // A ramp that has started may have taken a step.
+        let unsent = (may_undo && self.ramp_of(&record).is_none()).then(|| Arc::clone(&record));
         self.commands.insert(record, phase);
         self.sync_ramp_with_command(id);
         effects.push(Effect::CommandChanged { id: *id });
+        if let Some(record) = unsent {
+            self.undo_undelivered(&record, effects);
+        }
     }
 
     /// Ends a command by the state machine's own decision, without a report from an owner.

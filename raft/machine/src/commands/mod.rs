@@ -17,6 +17,7 @@
 pub(crate) mod admission;
 pub mod control_lock;
 pub mod explain;
+pub(crate) mod kept;
 pub(crate) mod lifecycle;
 pub mod operate;
 mod packing;

@@ -101,6 +101,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
         self.note_start_or_stop(&request, &accepted, &origin);
+        let kept_value = self.kept_value(&request.tag);
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
             let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);
@@ -124,7 +125,7 @@ impl Machine {
         });
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
-        let record = self.store_setpoint_command(request, origin, Ok((accepted, revision)), effects);
+        let record = self.store_setpoint_command(request, origin, Ok((accepted, revision, kept_value)), effects);
         self.audit_command(&record, previous.as_ref().map(|previous| &previous.value), detail.into());
         record
     }
@@ -148,18 +149,18 @@ impl Machine {
         record
     }
 
-    /// Stores a request and its outcome in the command table.
+    /// Stores a request and its outcome in the command table. An accepted request has its value, its revision and [`Self::kept_value`].
     fn store_setpoint_command(
         &mut self,
         request: SetpointRequest,
         origin: RequestOrigin,
-        outcome: Result<(Value, Revision), CommandRefusal>,
+        outcome: Result<(Value, Revision, Option<Value>), CommandRefusal>,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
         let phase = if outcome.is_ok() { CommandPhase::Outstanding } else { CommandPhase::Ended };
-        let (accepted, revision, state, error) = match outcome {
-            Ok((accepted, revision)) => (Some(accepted), revision, CommandState::Committed, None),
-            Err(refusal) => (None, Revision(0), refusal.state, Some((refusal.code, refusal.message))),
+        let (accepted, revision, probe_before, state, error) = match outcome {
+            Ok((accepted, revision, kept_value)) => (Some(accepted), revision, kept_value, CommandState::Committed, None),
+            Err(refusal) => (None, Revision(0), None, refusal.state, Some((refusal.code, refusal.message))),
         };
         let record = Arc::new(TagCommand {
             id: request.id,
@@ -177,7 +178,7 @@ impl Machine {
             owner: None,
             kind: CommandKind::Setpoint,
             ramp_per_s: request.ramp_per_s,
-            probe_before: None,
+            probe_before,
             dispatched_epoch: None,
             call: crate::ActionCall::default(),
         });

@@ -1,4 +1,5 @@
-//! Decides whether ramps, preset restores and programs continue after an outage (ADR 0062). All of this applies from feature level 4 on.
+//! Decides whether ramps, preset restores, programs and the timers of actors continue after an outage (ADR 0062). All of this applies from
+//! feature level 4 on.
 //!
 //! ```text
 //!             takeover, or           in time, and its setpoints hold
@@ -12,6 +13,7 @@
 //! Work that is being checked or is paused is *suspended*: none of its commands is written. Other commands and safe values are not
 //! affected. The state machine has no readings, so the leader reads the devices and reports the result.
 
+mod actor;
 mod fault;
 mod reassert;
 mod resolve;
@@ -30,11 +32,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const ALARM: &str = "system/outage/site";
+/// How long a correction of the time can still pause an actor after a restart. It is four times as long as a node distrusts its clock.
+/// Other work needs no such limit, because it ends.
+const ACTOR_CORRECTED_WITHIN: Duration = Duration::from_secs(3_600);
 
 /// The outage part of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outages {
-    /// At most one record for each ramp, restore and run in progress.
+    /// At most one record for each ramp, restore and run in progress, and for each actor.
     pub work: BTreeMap<Work, Outage>,
     /// The commands of each running program, by the name of its device.
     pub programs: BTreeMap<Name, ProgramCommands>,
@@ -103,6 +108,9 @@ impl Machine {
     /// follow their own rules. A safe value without a ramp never waits.
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
+        if self.is_suspended_message(record) {
+            return true;
+        }
         let is_ramp_suspended = !self.outages.work.is_empty() && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
         if (!is_ramp_suspended && !self.is_sender_waiting(record)) || self.is_delayed_cleanup(record) {
             return false;
@@ -155,6 +163,7 @@ impl Machine {
             let is_affected = match work {
                 Work::Ramp(_) => true,
                 Work::Program(_) => !is_active,
+                Work::Actor(_) => false,
                 // An earlier row may have switched on the device of a later one.
                 Work::Restore(_) => self.tags_to_check(&work).iter().any(|tag| tag.device() == device),
             };
@@ -294,7 +303,13 @@ impl Machine {
     }
 
     fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
-        let is_settled = matches!(outage.state, OutageState::Continued(_)) && !outage.follows_restart;
+        let is_settled = match outage.state {
+            OutageState::Continued(length) if outage.follows_restart => {
+                matches!(work, Work::Actor(_)) && self.time.saturating_since(outage.since.saturating_add(length)) > ACTOR_CORRECTED_WITHIN
+            }
+            OutageState::Continued(_) => true,
+            OutageState::Checking | OutageState::Paused(_) => false,
+        };
         is_settled || self.identify_work(work).is_none_or(|(id, _)| id != outage.id) || self.has_received_stop(work, outage.index)
     }
 

@@ -102,6 +102,7 @@ impl Machine {
         match work {
             Work::Program(device) => self.stop_program(device, origin, effects)?,
             Work::Restore(id) => drop(self.cancel_restore(id, origin, effects)?),
+            Work::Actor(device) => self.end_actor_work(device, origin, effects),
             Work::Ramp(_) => {}
         }
         self.cancel_single_writes(work, &origin.actor, effects);

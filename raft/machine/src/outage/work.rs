@@ -1,4 +1,5 @@
-//! Gives ramps, restores and runs one interface: whether they are in progress, which tags they use, and which commands they have sent.
+//! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags they use, and which commands they
+//! have sent.
 
 use crate::restores::RestoreRow;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
@@ -12,16 +13,19 @@ use std::sync::Arc;
 pub enum Work {
     Program(Name),
     Restore(CommandId),
+    /// The timers of an actor, and the messages in its mailbox.
+    Actor(Name),
     Ramp(TagPath),
 }
 
 impl Work {
-    /// Parses `program/DEVICE`, `restore/ID` or `ramp/TAG`.
+    /// Parses `program/DEVICE`, `restore/ID`, `actor/DEVICE` or `ramp/TAG`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.split_once('/')? {
             ("program", device) => Name::new(device).ok().map(Self::Program),
             ("restore", id) => CommandId::parse(id).map(Self::Restore),
+            ("actor", device) => Name::new(device).ok().map(Self::Actor),
             ("ramp", tag) => TagPath::parse(tag).ok().map(Self::Ramp),
             _ => None,
         }
@@ -29,7 +33,7 @@ impl Work {
 
     pub(crate) fn audit_target(&self) -> String {
         match self {
-            Self::Program(device) => format!("device/{device}"),
+            Self::Program(device) | Self::Actor(device) => format!("device/{device}"),
             Self::Restore(id) => format!("restore {id}"),
             Self::Ramp(tag) => tag.to_string(),
         }
@@ -43,6 +47,7 @@ impl fmt::Display for Work {
         match self {
             Self::Program(device) => write!(f, "program/{device}"),
             Self::Restore(id) => write!(f, "restore/{id}"),
+            Self::Actor(device) => write!(f, "actor/{device}"),
             Self::Ramp(tag) => write!(f, "ramp/{tag}"),
         }
     }
@@ -61,7 +66,8 @@ impl Machine {
         let programs = self.runs.keys().cloned().map(Work::Program);
         let restores = self.restores.iter().map(|restore| Work::Restore(restore.request.id));
         let ramps = self.commands.all_outstanding().map(|record| Work::Ramp(record.tag.clone()));
-        programs.chain(restores).chain(ramps).filter(|work| self.identify_work(work).is_some()).collect()
+        let actors = self.site.devices.iter().filter(|(_, device)| device.is_actor()).map(|(name, _)| Work::Actor(name.clone()));
+        programs.chain(restores).chain(actors).chain(ramps).filter(|work| self.identify_work(work).is_some()).collect()
     }
 
     /// Returns whether a command belongs to a restore or a run that is in progress.
@@ -77,6 +83,7 @@ impl Machine {
             Work::Restore(id) => {
                 self.find_restore(id).filter(|restore| restore.is_active()).map(|restore| (id.to_string(), restore.started))
             }
+            Work::Actor(device) => self.has_actor_work(device).then(|| (device.to_string(), Timestamp(0))),
             Work::Ramp(tag) => {
                 let (record, _) = self.active_ramp(tag).filter(|(_, ramp)| ramp.state == RampState::Ramping)?;
                 Some((record.id.to_string(), record.steps.first()?.1))
@@ -94,6 +101,7 @@ impl Machine {
                 let started = restore.request.rows.iter().take(restore.results.len()).enumerate();
                 started.map(|(number, row)| (row.tag.clone(), restore.request.command_id(number))).collect()
             }
+            Work::Actor(_) => BTreeMap::new(),
             Work::Ramp(tag) => self.outstanding_setpoint_command(tag).map(|id| (tag.clone(), id)).into_iter().collect(),
         }
     }
@@ -111,6 +119,7 @@ impl Machine {
             Work::Restore(id) => {
                 self.find_restore(id).into_iter().flat_map(|restore| &restore.request.rows).map(|row| row.tag.clone()).collect()
             }
+            Work::Actor(device) => self.actions_of(device),
             Work::Ramp(tag) => vec![tag.clone()],
         }
     }
@@ -167,7 +176,7 @@ impl Machine {
                 let row = restore.request.rows.iter().position(|row| row.tag == record.tag);
                 row.is_some_and(|row| restore.request.command_id(row) == record.id)
             }),
-            Work::Ramp(_) => false,
+            Work::Actor(_) | Work::Ramp(_) => false,
         }
     }
 

@@ -102,7 +102,13 @@ impl Machine {
     }
 
     /// Replaces a tag's existing setpoint with a reading. No command is created, so nothing is written. Returns a text for the audit log.
-    fn adopt_reading(&mut self, tag: &TagPath, value: Value, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) -> Option<Message> {
+    pub(crate) fn adopt_reading(
+        &mut self,
+        tag: &TagPath,
+        value: Value,
+        (actor, reason): (&str, &str),
+        effects: &mut Vec<Effect>,
+    ) -> Option<Message> {
         if let Some(id) = self.outstanding_setpoint_command(tag) {
             self.end_command(&id, CommandState::Superseded, (ErrorCode::Superseded, msg!(reading_adopted)), effects);
         }

@@ -8,12 +8,14 @@ use super::{RunRecord, RunState};
 use crate::alarms::RUN_QUEUE;
 use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
 use crate::commands::admission::AdmissionError;
+use crate::commands::kept::is_undelivered;
 use crate::reply::{Effect, Rejection};
 use crate::runs::{RunEnd, is_program};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, ReconcileOutcome, RequestOrigin, Setpoint, SetpointRequest};
 use labkeeper_model::site::{DeviceSpec, Priority};
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, TagPath, Value, msg};
+use labkeeper_model::{AlarmId, CommandId, ErrorCode, Message, Name, TagPath, Value, msg};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +25,6 @@ const START_DEADLINE: Duration = Duration::from_secs(120);
 const QUEUE_ALARMS_MAX: usize = 200;
 /// Only a runtime that takes its parameters from the record has this tag. An older one would silently use the values of its kept tags.
 const RECORD_TAG: &str = "run_record";
-
-/// Returns whether a program ignores a `running` command in this state.
-const fn is_undelivered(state: CommandState) -> bool {
-    matches!(state, CommandState::Expired | CommandState::Cancelled | CommandState::Failed)
-}
 
 fn queue_alarm(program: &Name) -> Option<AlarmId> {
     AlarmId::parse(&format!("system/{RUN_QUEUE}/{program}"))
@@ -166,26 +163,40 @@ impl Machine {
         let Some(request) = self.start_request(program, record.request_id) else { return };
         let separator = if record.reason.is_empty() { "" } else { ": " };
         let reason = truncate(format!("run {id}{separator}{}", record.reason), REASON_LEN_MAX);
-        // `follow_start` ends the run if this has not set the tag.
         let _ = self.submit_setpoint(request, RequestOrigin::new(record.user.clone(), reason), effects);
         let segment = self.site.devices.get(program).map(|device| device.segment.clone());
         self.run_records.update(id, |record| (record.state, record.segment) = (RunState::Starting, segment));
         let queue = self.run_records.queue_mut(program);
         queue.waiting.retain(|waiting| *waiting != id);
         (queue.current, queue.last_start) = (Some(id), Some(record.request_id));
+        // This ends the run if the command has not set the tag.
+        self.follow_start(program, effects);
     }
 
-    /// Follows the programs if the entry has changed a command, a tag or the configuration.
+    /// Follows the programs whose tag `running` or whose configuration the entry may have changed. Other entries visit no queue.
     pub(crate) fn update_run_queues(&mut self, effects: &mut Vec<Effect>) {
-        if effects.contains(&Effect::SiteChanged) {
-            self.drop_removed_programs(effects);
-        } else if !effects.iter().any(|effect| matches!(effect, Effect::CommandChanged { .. } | Effect::TagChanged { .. })) {
+        if self.run_records.queues.is_empty() {
             return;
         }
-        let active = self.run_records.queues.iter().filter(|(_, queue)| queue.current.is_some() || !queue.waiting.is_empty());
-        for program in active.map(|(program, _)| program.clone()).collect::<Vec<Name>>() {
+        let programs: BTreeSet<Name> = if effects.contains(&Effect::SiteChanged) {
+            self.drop_removed_programs(effects);
+            self.run_records.queues.keys().cloned().collect()
+        } else {
+            effects.iter().filter_map(|effect| self.program_of_effect(effect)).collect()
+        };
+        for program in programs {
             self.follow_start(&program, effects);
             self.advance_queue(&program, effects);
+        }
+    }
+
+    /// Returns the device, if an effect is about a tag `running` or one of its commands.
+    fn program_of_effect(&self, effect: &Effect) -> Option<Name> {
+        let device_of = |tag: &TagPath| (tag.tag() == "running").then(|| Name::new(tag.device()).ok())?;
+        match effect {
+            Effect::TagChanged { tag } => device_of(tag),
+            Effect::CommandChanged { id } => device_of(&self.commands.get(id)?.tag),
+            _ => None,
         }
     }
 

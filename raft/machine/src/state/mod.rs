@@ -77,7 +77,8 @@ pub struct TagCommand {
     pub kind: CommandKind,
     /// The requested maximum ramp rate, in units per second.
     pub ramp_per_s: Option<f64>,
-    /// For an action: the value of the device's own counter before the action was sent.
+    /// For an action: the value of the device's own counter before the action was sent. For a setpoint of a kept tag that
+    /// has not been sent: the tag's previous value.
     pub probe_before: Option<Value>,
     /// The epoch under which an owner reported `dispatched`.
     pub dispatched_epoch: Option<Epoch>,

@@ -2,6 +2,7 @@
 
 #![expect(clippy::panic, reason = "a test that cannot continue panics with the unexpected reply")]
 
+use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::{
     ActionRequest, ActionSender, Assignment, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply,
     RequestOrigin, SetpointRequest, TagCommand,
@@ -87,8 +88,12 @@ impl Lab {
     }
 
     fn take(&mut self, id: u8, device: &str, sender: ActionSender) -> Arc<TagCommand> {
-        let (id, tag, deadline) = (CommandId([id; 16]), path(&format!("{device}/take")), self.now.saturating_add(WAIT));
-        match self.request(Operation::Action(ActionRequest { id, tag, value: None, deadline, arguments: String::new(), sender })) {
+        self.send(id, device, None, sender, WAIT)
+    }
+
+    fn send(&mut self, id: u8, device: &str, value: Option<Value>, sender: ActionSender, within: Duration) -> Arc<TagCommand> {
+        let (id, tag, deadline) = (CommandId([id; 16]), path(&format!("{device}/take")), self.now.saturating_add(within));
+        match self.request(Operation::Action(ActionRequest { id, tag, value, deadline, arguments: String::new(), sender })) {
             Reply::Command(record) => record,
             other => panic!("{other:?}"),
         }
@@ -145,6 +150,48 @@ fn setpoint_wins_only_if_the_action_has_not_seen_it() {
         lab.set_number(2, 100);
         lab.report(1, CommandState::Written, vec![assign(Value::I64(7), seen_revision)]);
         assert_eq!((lab.number(), lab.record(2).state()), (Some(Value::I64(number)), state));
+    }
+}
+
+#[test]
+fn undelivered_setpoint_of_a_kept_tag_is_undone() {
+    for state in [CommandState::Expired, CommandState::Failed] {
+        let mut lab = Lab::new();
+        lab.set_number(1, 5);
+        lab.report(1, CommandState::Verified, vec![]);
+        lab.set_number(2, 6);
+        lab.set_number(3, 7);
+        lab.report(3, state, vec![]);
+        assert_eq!((lab.number(), lab.record(3).state()), (Some(Value::I64(5)), state));
+    }
+}
+
+#[test]
+fn timers_and_earlier_messages_wait_for_a_user_after_a_long_outage() {
+    let (with_timer, with_message) = (Work::Actor(name("a")), Work::Actor(name("b")));
+    for outage_s in [10, 600] {
+        let mut lab = Lab::new();
+        lab.take(1, "a", ActionSender::Client);
+        lab.report(1, CommandState::Written, vec![Assignment { tag: name("take_due"), ..assign(Value::F64(1_005.0), 0) }]);
+        lab.send(2, "b", None, ActionSender::Cast, Duration::from_secs(3_600));
+        lab.now = lab.now.saturating_add(Duration::from_secs(outage_s));
+        lab.apply(LogCommand::OpenSession { node: NodeId(1), after: lab.machine.ownership("hall").session, terms: LeaseTerms::default() });
+        let suspended: Vec<_> = lab.machine.suspended_work().map(|(work, outage)| (work.clone(), outage.index)).collect();
+        assert_eq!(suspended.iter().map(|(work, _)| work).collect::<Vec<_>>(), [&with_timer, &with_message]);
+        for (work, index) in suspended {
+            lab.apply(LogCommand::ReportOutageCheck(OutageCheck { work, index, problem: String::new() }));
+        }
+        lab.take(3, "a", ActionSender::Client);
+        lab.send(4, "a", Some(Value::Bool(false)), ActionSender::Client, WAIT);
+        let is_long = outage_s == 600;
+        assert_eq!([2, 3, 4].map(|id| lab.machine.is_suspended(lab.record(id))), [is_long, false, is_long]);
+        if is_long {
+            lab.request(Operation::ResolveOutage { work: with_message.clone(), resume: true });
+            lab.request(Operation::ResolveOutage { work: with_timer.clone(), resume: false });
+            assert!(!lab.machine.is_suspended(lab.record(2)) && lab.machine.running_timers(&name("a")).is_empty());
+            assert_eq!([3, 4].map(|id| lab.record(id).state()), [CommandState::Committed, CommandState::Cancelled]);
+        }
+        assert_eq!(lab.machine.suspended_work().count(), 0);
     }
 }
 

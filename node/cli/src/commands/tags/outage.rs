@@ -30,7 +30,7 @@ enum OutageCommand {
 
 #[derive(Debug, clap::Args)]
 struct ResolveArgs {
-    /// Name in the list: program/DEVICE, restore/ID or ramp/TAG
+    /// Name in the list: program/DEVICE, actor/DEVICE, restore/ID or ramp/TAG
     name: String,
     /// Reason, for the audit log
     #[arg(long, default_value = "")]

@@ -1,0 +1,50 @@
+//! Undoes a setpoint of a kept tag that was never delivered. This applies from feature level 4 on.
+//!
+//! An actor or a program has no instrument, so each new process takes its state from the setpoints. It must not find a value whose sender
+//! was told that nothing was written. The command therefore carries the previous value, in [`TagCommand::probe_before`].
+
+use crate::audit::SYSTEM_ACTOR;
+use crate::commands::lifecycle::is_set_by;
+use crate::reply::Effect;
+use crate::runs::is_program;
+use crate::{FeatureLevel, Machine, ReconcileOutcome, TagCommand};
+use labkeeper_model::{CommandState, Name, TagPath, Value};
+
+/// The tags of a program whose undelivered setpoints have their own rules, in `run_records`.
+const CONTROL_TAGS: [&str; 2] = ["running", "progress"];
+
+/// Returns whether a command in this state has left its tag unchanged.
+pub(crate) const fn is_undelivered(state: CommandState) -> bool {
+    matches!(state, CommandState::Expired | CommandState::Cancelled | CommandState::Failed)
+}
+
+impl Machine {
+    /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is another kind of tag.
+    pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
+        let (device, spec) = self.site.tag(tag).filter(|(device, _)| device.python.is_some())?;
+        let is_control_tag = device.has_program_tags() && CONTROL_TAGS.contains(&tag.tag());
+        if self.feature_level() < FeatureLevel::Four || is_control_tag || !is_program(&self.site, &Name::new(tag.device()).ok()?) {
+            return None;
+        }
+        let setpoint = self.setpoints.get(tag)?;
+        if self.drifts.get(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
+            return spec.safe.clone();
+        }
+        match setpoint.state {
+            CommandState::Committed => self.commands.get(&setpoint.command_id)?.probe_before.clone(),
+            state if is_undelivered(state) => None,
+            _ => Some(setpoint.value.clone()),
+        }
+    }
+
+    /// Makes the previous value the setpoint again, if this command of a kept tag has just ended without being sent.
+    pub(crate) fn undo_undelivered(&mut self, record: &TagCommand, effects: &mut Vec<Effect>) {
+        let Some(previous) = record.probe_before.as_ref().filter(|_| is_undelivered(record.state())) else { return };
+        let is_current = self.setpoints.get(&record.tag).is_some_and(|setpoint| is_set_by(setpoint, record));
+        let accepted = self.site.tag(&record.tag).and_then(|(_, spec)| spec.accept(previous).ok());
+        if let Some(value) = accepted.filter(|_| is_current) {
+            self.adopt_reading(&record.tag, value, (SYSTEM_ACTOR, ""), effects);
+            effects.push(Effect::TagChanged { tag: record.tag.clone() });
+        }
+    }
+}
