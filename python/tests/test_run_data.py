@@ -1,8 +1,8 @@
 """The rows of runs without a site: their conversion, and their replay on the bench."""
 
 import contextlib
-import random
-import signal
+import itertools
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -74,25 +74,39 @@ def test_masked_element_is_an_empty_cell():
     assert np.array_equal(stored(buffer)["t"], [1, np.nan], equal_nan=True)
 
 
-def test_ctrl_c_at_any_moment_leaves_whole_rows():
-    cells = to_cells({"text": "ab", "trace": np.ones(2, "uint16"), "flag": True} | {f"x{index}": 1.0 for index in range(20)}, 0)
-    previous = signal.signal(signal.SIGVTALRM, signal.default_int_handler)
+@contextlib.contextmanager
+def ctrl_c_at(moment):
+    """Raises `KeyboardInterrupt` at one point where Python handles signals: the start of a function, or the end of a built-in call."""
+    moments = itertools.count()
+
+    def interrupt(frame, event, argument):
+        if event in ("call", "c_return") and next(moments) == moment:
+            raise KeyboardInterrupt
+
+    sys.setprofile(interrupt)
     try:
-        for seed in range(40):
-            buffer, rows_per_batch = RowBuffer(), random.Random(seed).choice([5, 1_000])
-            with pytest.raises(KeyboardInterrupt):
-                signal.setitimer(signal.ITIMER_VIRTUAL, 0.002)
-                while True:
-                    buffer.add(cells)
-                    if buffer.row_count % rows_per_batch == 0:
-                        buffer.close_batch()
-            buffer.add(cells)
-            data = stored(buffer)
-            assert len(data) == buffer.row_count
-            for name in cells:
-                assert len(data[name]) == len(data) and (data[name] == data[name][0]).all(), (seed, name)
+        yield
     finally:
-        signal.signal(signal.SIGVTALRM, previous)
+        sys.setprofile(None)
+
+
+def test_ctrl_c_at_any_moment_leaves_whole_rows():
+    cells = to_cells({"text": "ab", "trace": np.ones(2, "uint16"), "flag": True, "x": 1.0}, 0)
+    row_counts = set()
+    for moment in range(400):
+        buffer = RowBuffer()
+        with pytest.raises(KeyboardInterrupt), ctrl_c_at(moment):
+            for _ in range(100):
+                buffer.add(cells)
+                buffer.add(cells)
+                buffer.close_batch()
+        row_counts.add(buffer.row_count)
+        buffer.add(cells)
+        data = stored(buffer)
+        assert len(data) == buffer.row_count
+        for name in cells:
+            assert len(data[name]) == len(data) and (data[name] == data[name][0]).all(), (moment, name)
+    assert row_counts >= set(range(5)), "the moments cover two batches"
 
 
 def test_each_row_is_recorded_once_and_at_its_setpoint_wherever_the_run_is_killed():
