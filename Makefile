@@ -10,6 +10,9 @@ STEP := scripts/step.sh
 IN_MEMORY := env TMPDIR=$(shell scripts/temp-dir.sh)
 # Runs a suite of .config/nextest.toml. ONLY=failover:: selects tests by name.
 SUITE := $(IN_MEMORY) cargo nextest run --workspace $(ONLY) --profile
+# pytest-timeout raises one exception, which cannot end a deadlock or a cleanup that waits. After the longest timeout, this prints all
+# stacks and ends the process.
+END_HANGS := -o faulthandler_timeout=930 -o faulthandler_exit_on_timeout=true
 # For soaks and benchmarks, which have no time limit and use the real disk.
 TEST := cargo test --no-fail-fast --workspace
 # Soaks look for new faults, so they draw a seed unless one is given.
@@ -167,14 +170,14 @@ lint-python: python-package docs-tools
 	@$(STEP) "Python: mypy on the manual's scripts" $(IN_PYTHON) -m mypy --python-executable ../target/manual-tools/bin/python --cache-dir ../target/manual-tools/mypy ../scripts/manual
 
 python: build python-package lint-python ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
-	@$(STEP) "Python: tests, with PySide6" $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile --durations 20
-	@$(STEP) "Python: widgets with PyQt6" $(IN_MEMORY) QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
+	@$(STEP) "Python: tests, with PySide6" $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile --durations 20 $(END_HANGS)
+	@$(STEP) "Python: widgets with PyQt6" $(IN_MEMORY) QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py $(END_HANGS)
 
 .PHONY: interop-quick interop interop-bench fuzz
 INTEROP := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/interop/pytest.ini
 interop-quick: build python-package ## test the main cases of EPICS, OPC UA and SECoP against third-party peers
 	@$(STEP) "peers" scripts/setup-interop.sh
-	@$(STEP) "EPICS, OPC UA and SECoP" $(INTEROP) -m quick tests/interop
+	@$(STEP) "EPICS, OPC UA and SECoP" $(INTEROP) -m quick tests/interop $(END_HANGS)
 
 interop: build python-package ## test all cases of EPICS, OPC UA, SECoP and TANGO against all third-party peers (needs micromamba)
 	@$(STEP) "peers" scripts/setup-interop.sh full
@@ -192,7 +195,7 @@ conformance: build python-package ## test the same rules for every driver at its
 conformance-rest: SELECTED = not test_rules
 conformance-only: SELECTED = $(ONLY)
 conformance-%:
-	@$(STEP) "conformance: $*" $(CONFORMANCE) -k '$(or $(SELECTED),$*)'
+	@$(STEP) "conformance: $*" $(CONFORMANCE) -k '$(or $(SELECTED),$*)' $(END_HANGS)
 
 interop-bench: ui python-package ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=benches/results.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "peers" scripts/setup-interop.sh full

@@ -44,7 +44,9 @@ def recorder():
 
 @contextlib.contextmanager
 def running(*command, **more):
-    with subprocess.Popen([shutil.which("setpriv"), "--pdeathsig", "KILL", *map(str, command)], **more) as process:
+    """Starts a process that ends with the test. It gets every signal, even if the tests run under `nohup` or as a background job."""
+    wrappers = [shutil.which("setpriv"), "--pdeathsig", "KILL", shutil.which("env"), "--default-signal"]
+    with subprocess.Popen([*wrappers, *map(str, command)], **more) as process:
         try:
             yield process
         finally:

@@ -261,7 +261,10 @@ def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(termina
             with ThreadPoolExecutor() as pool:
                 pool.submit(sweep, labkeeper.connect(timeout=2))
                 os.killpg(dev.pid, signal.SIGINT)
-                status = dev.wait()
+                try:
+                    status = dev.wait()
+                finally:
+                    dev.kill()  # The sweep goes on until then.
             assert (oven.twin.power, status) == (b"0.0", 1)
             terminal.expect("runs resume bench/soak.*bench/soak has not finished its cleanup.*500")
         with terminal.dev("--port", free_port()) as dev:
