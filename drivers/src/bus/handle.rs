@@ -422,6 +422,11 @@ impl BusHandle {
         stats.connects.saturating_sub(1) + stats.devices.get(device).map_or(0, |device| device.errors.timeout + device.errors.unreachable)
     }
 
+    /// Reads the bus's statistics without copying them. They lack the depths of the queues. The bus waits for `reader`.
+    pub fn read_stats<T>(&self, reader: impl FnOnce(&BusStats) -> T) -> T {
+        reader(&self.shared.stats.lock())
+    }
+
     /// Returns a snapshot of the bus's statistics.
     #[must_use]
     pub fn stats(&self) -> BusStats {

@@ -163,8 +163,9 @@ impl StatusSource {
         let role = if raft.role == Role::Leader && !self.cluster.is_leader() { Role::Candidate } else { raft.role };
         let identity = self.cluster.identity();
         let mut devices_online: BTreeMap<String, u32> = BTreeMap::new();
-        for (key, stats) in bus_registry::statistics(&self.buses) {
-            *devices_online.entry(key.segment).or_default() += u32::try_from(bus_registry::devices_online(&stats)).unwrap_or(u32::MAX);
+        for (key, bus) in self.buses.lock().iter() {
+            let online = u32::try_from(bus.read_stats(bus_registry::devices_online)).unwrap_or(u32::MAX);
+            *devices_online.entry(key.segment.clone()).or_default() += online;
         }
         let members: Vec<NodeId> = self.cluster.read(|machine| machine.nodes().keys().copied().collect());
         v1::GetNodeStateResponse {

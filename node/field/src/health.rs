@@ -156,11 +156,8 @@ fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
 }
 
 fn polled_segments(bus_registry: &BusRegistry) -> BTreeSet<String> {
-    bus_registry::statistics(bus_registry)
-        .into_iter()
-        .filter(|(_, stats)| bus_registry::devices_online(stats) > 0)
-        .map(|(key, _)| key.segment)
-        .collect()
+    let buses = bus_registry.lock();
+    buses.iter().filter(|(_, bus)| bus.read_stats(bus_registry::devices_online) > 0).map(|(key, _)| key.segment.clone()).collect()
 }
 
 fn is_out_of_files() -> bool {

@@ -26,8 +26,11 @@ pub fn statistics(registry: &BusRegistry) -> Vec<(BusKey, BusStats)> {
 /// Returns the state of the communication with each device of the running buses.
 #[must_use]
 pub fn contacts(registry: &BusRegistry) -> BTreeMap<Name, Contact> {
-    let buses = statistics(registry);
-    buses.iter().flat_map(|(_, bus)| bus.devices.iter().map(move |(name, device)| (name.clone(), contact(bus, device)))).collect()
+    let mut contacts = vec![];
+    for handle in registry.lock().values() {
+        handle.read_stats(|bus| contacts.extend(bus.devices.iter().map(|(name, device)| (name.clone(), contact(bus, device)))));
+    }
+    contacts.into_iter().collect()
 }
 
 fn contact(bus: &BusStats, device: &DeviceStats) -> Contact {

@@ -17,6 +17,7 @@ use crate::execute::runner::Runner;
 use crate::start_clock::StartClock;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
+use labkeeper_drivers::bus::BusHandle;
 use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TagCommand, TakeoverReport};
@@ -73,7 +74,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
                 control.review_jobs();
                 control.update_takeover();
             }
-            Some(()) = milestones.next() => control.update_takeover(),
+            Some(bus) = milestones.next() => control.update_takeover_of(bus.spec().devices.keys()),
             Some(_) = control.long_writes.join_next() => {}
             Some(written) = control.writes.join_next() => control.handle_write_result(written.ok()),
             Some(ended) = control.jobs.join_next_with_id() => control.mark_job_finished(ended.map_or_else(|error| error.id(), |(id, ())| id)),
@@ -91,13 +92,13 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     }
 }
 
-/// Returns a stream with one item for each change of a bus's milestones. Polling it visits only the buses that have changed.
-fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, ()>> {
+/// Returns a stream that yields a bus whenever its milestones change. Polling it visits only the buses that have changed.
+fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, BusHandle>> {
     let mut changes = SelectAll::new();
     for (_, handle) in segment.buses() {
-        let bus_changes = unfold(handle.watch_milestones(), |mut milestones| async move {
+        let bus_changes = unfold((handle.clone(), handle.watch_milestones()), |(bus, mut milestones)| async move {
             milestones.changed().await.ok()?;
-            Some(((), milestones))
+            Some((bus.clone(), (bus, milestones)))
         });
         changes.push(bus_changes.boxed());
     }
@@ -171,27 +172,34 @@ impl Control {
         }
     }
 
-    /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
+    /// Updates the takeover of all devices that have not been read yet.
     fn update_takeover(&mut self) {
+        let unread = self.takeover.stages().filter(|(_, stage)| *stage < Stage::Reconciling);
+        let unread: Vec<Name> = unread.map(|(device, _)| device.clone()).collect();
+        self.update_takeover_of(unread.iter());
+    }
+
+    /// Passes the milestones of some devices (connected, claimed and first read) from their buses to the takeover. Every device causes a
+    /// call, so the work of a call must not grow with the segment.
+    fn update_takeover_of<'d>(&mut self, devices: impl Iterator<Item = &'d Name>) {
         let now = clock::now();
         let segment = Arc::clone(&self.segment);
-        for (_, handle) in segment.buses() {
-            for (device, milestones) in handle.milestones() {
-                if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) || self.segment.is_stopping(&device)
-                {
-                    continue;
-                }
-                if milestones.connected_at.is_some() {
-                    self.takeover.handle_connected(&device, now);
-                }
-                if milestones.claimed_at.is_some() {
-                    self.takeover.handle_claimed(&device, now);
-                }
-                // Takeover policies need good readings, so they wait for the `alive` tag.
-                if milestones.first_reading_at.is_some() && !handle.is_liveness_unknown(&device) {
-                    let decisions = self.reconcile(&device);
-                    self.takeover.handle_read(&device, decisions, now);
-                }
+        for device in devices {
+            if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) || segment.is_stopping(device) {
+                continue;
+            }
+            let Some(bus) = segment.bus_of(device) else { continue };
+            let milestones = bus.watch_milestones().borrow().get(device).copied().unwrap_or_default();
+            if milestones.connected_at.is_some() {
+                self.takeover.handle_connected(device, now);
+            }
+            if milestones.claimed_at.is_some() {
+                self.takeover.handle_claimed(device, now);
+            }
+            // Takeover policies need good readings, so they wait for the `alive` tag.
+            if milestones.first_reading_at.is_some() && !bus.is_liveness_unknown(device) {
+                let decisions = self.reconcile(device);
+                self.takeover.handle_read(device, decisions, now);
             }
         }
         for (interlock, reason) in self.earlier_trips.take_trips(&segment.site, &|tag| good_value(&segment, tag), clock::boot()) {

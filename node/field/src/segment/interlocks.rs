@@ -38,7 +38,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
     let (reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs) = Default::default();
-    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs };
+    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs, outputs: None };
+    task.check_timing();
     ctx.ready();
     loop {
         ctx.progress();
@@ -48,7 +49,6 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         task.follow_edit();
         task.evaluate();
         task.serve_stopped_buses();
-        task.check_timing();
         task.report_owner_alarms();
         tokio::select! {
             biased;
@@ -74,6 +74,8 @@ struct InterlockTask {
     tripped: BTreeMap<TagPath, (Name, Option<CommandId>)>,
     /// The runs that serve the priority lanes of restarting and quarantined buses. There is at most one for each bus.
     priority_runs: JoinSet<()>,
+    /// The forced outputs for which the `not-safe` alarms of this snapshot are set. Setting them visits every device.
+    outputs: Option<Vec<(TagPath, Safety)>>,
 }
 
 impl InterlockTask {
@@ -84,7 +86,8 @@ impl InterlockTask {
             let continues = |tag: &TagPath| Name::new(tag.device()).is_ok_and(|device| segment.continues(&self.segment, &device));
             self.safe_outputs.retain(continues);
             self.forced_stops.retain(continues);
-            self.segment = segment;
+            (self.segment, self.outputs) = (segment, None);
+            self.check_timing();
         }
     }
 
@@ -117,7 +120,10 @@ impl InterlockTask {
         outputs.extend(self.forced_stops.update(&self.segment, &evaluation.tripped, &mut self.safe_outputs.unreported));
         outputs.extend(evaluation.undecided.into_iter().map(|tag| (tag, Safety::Pending)));
         outputs.extend(self.segment.policy_doubts.lock().clone());
-        update_alarms(&self.segment, &outputs);
+        if self.outputs.as_ref() != Some(&outputs) {
+            update_alarms(&self.segment, &outputs);
+            self.outputs = Some(outputs);
+        }
         if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.safe_outputs.unreported.is_empty()) {
             let (node, segment, epoch) = (self.segment.context.me, self.segment.name.clone(), self.segment.epoch);
             let forced: Vec<_> = std::mem::take(&mut self.safe_outputs.unreported).into_iter().collect();
@@ -140,7 +146,7 @@ impl InterlockTask {
         }
     }
 
-    /// Raises `not-writable` for the devices whose `effect` this node's lease cannot cover.
+    /// Raises `not-writable` for the devices whose `effect` this node's lease cannot cover. That depends only on the snapshot.
     fn check_timing(&self) {
         let Segment { site, name: segment, context, owner_alarms, .. } = &*self.segment;
         for (name, device) in site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment) {
