@@ -176,6 +176,13 @@ pub(crate) async fn measure_leader_loss(cluster: &mut Cluster, fault: Fault, rou
 /// Kills or freezes an owner, and returns the time until its segment is controlled again. `is_leader` selects whether that owner is also
 /// the leader.
 pub(crate) async fn measure_owner_loss(cluster: &mut Cluster, fault: Fault, round: usize, is_leader: bool) -> anyhow::Result<Duration> {
+    let (owner, outage) = fail_owner(cluster, fault, round, is_leader).await?;
+    repair_and_fail_back(cluster, fault, owner).await?;
+    Ok(outage)
+}
+
+/// Like [`measure_owner_loss`], but does not repair the node. Also returns its index.
+pub(crate) async fn fail_owner(cluster: &mut Cluster, fault: Fault, round: usize, is_leader: bool) -> anyhow::Result<(usize, Duration)> {
     let leader = cluster.leader().await?;
     let owner = if is_leader { leader } else { (leader + 1) % 3 };
     let segment = ["cryo", "furnace", "vacuum"][owner];
@@ -184,8 +191,7 @@ pub(crate) async fn measure_owner_loss(cluster: &mut Cluster, fault: Fault, roun
     let failed_at = Instant::now();
     fault.inject(&mut cluster.nodes[owner])?;
     let outage = until_controlled(&others, &tag, 2 * round as u64 + u64::from(is_leader), failed_at).await?;
-    repair_and_fail_back(cluster, fault, owner).await?;
-    Ok(outage)
+    Ok((owner, outage))
 }
 
 async fn repair_and_fail_back(cluster: &mut Cluster, fault: Fault, node: usize) -> anyhow::Result<()> {

@@ -134,14 +134,19 @@ impl Cluster {
     /// Fails on timeout.
     pub async fn wait_settled(&self) -> anyhow::Result<()> {
         // A restarted node replays up to 20,000 entries, which takes a debug build ten seconds on an idle host.
-        wait::until("the cluster to settle", 2 * wait::SOON, || async {
-            let leader = &self.nodes[self.find_leader().await?].name;
-            for node in self.nodes.iter().filter(|node| node.is_running()) {
-                check_settled(&node.client, leader).await.with_context(|| node.name.clone())?;
-            }
-            Ok(())
-        })
-        .await
+        wait::until("the cluster to settle", 2 * wait::SOON, || self.ensure_settled()).await
+    }
+
+    /// Checks once what [`Self::wait_settled`] waits for. It reads all tags from every node.
+    ///
+    /// # Errors
+    /// Fails if the cluster has not settled.
+    pub async fn ensure_settled(&self) -> anyhow::Result<()> {
+        let leader = &self.nodes[self.find_leader().await?].name;
+        for node in self.nodes.iter().filter(|node| node.is_running()) {
+            check_settled(&node.client, leader).await.with_context(|| node.name.clone())?;
+        }
+        Ok(())
     }
 
     /// Waits until no node lists another as unreachable. Nodes probe each other twice a second, and a new site can settle before the first
