@@ -18,6 +18,7 @@ mod documents;
 mod field;
 mod interlocks;
 mod keys;
+mod large_buffer;
 pub mod levels;
 pub mod log;
 pub mod logbook;

@@ -8,8 +8,8 @@
 //!
 //! A *path* is a list of field numbers that leads from a message to a repeated field of a nested message.
 
-use super::CodecError;
 use super::pieces::{field_header, split_first_field};
+use super::{CodecError, large_buffer};
 use labkeeper_machine::chain::Hash;
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
@@ -47,7 +47,9 @@ fn encode_by_device(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(S
     let message = encode_message(SiteSpec { devices: [(name.clone(), device.clone())].into(), ..site.clone() });
     let mut devices: Vec<u8> = vec![];
     for (name, device) in &site.devices {
-        devices.extend(v1::Site { devices: [(name.to_string(), v1::Device::from(device))].into(), ..Default::default() }.encode_to_vec());
+        let entry = v1::Site { devices: [(name.to_string(), v1::Device::from(device))].into(), ..Default::default() }.encode_to_vec();
+        large_buffer::reserve(&mut devices, entry.len());
+        devices.extend(entry);
     }
     paths.iter().find_map(|path| replace_field(&message, path, &devices)).map(|(encoded, _)| encoded)
 }
@@ -78,6 +80,7 @@ pub(super) fn take_devices(message: &[u8], paths: &[&[u32]]) -> Option<(BTreeMap
     let mut devices = vec![];
     while !entries.is_empty() {
         let (_, _, after) = split_first_field(entries)?;
+        large_buffer::reserve(&mut devices, 1);
         devices.push(decode_sharing_tags(entries.get(..entries.len() - after.len())?, &mut known_tags, &last_tags)?);
         entries = after;
     }

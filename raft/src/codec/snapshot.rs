@@ -38,11 +38,6 @@ use std::sync::Arc;
 pub const FORMAT: u32 = format_of(FeatureLevel::NEWEST);
 /// The oldest format that this version reads. Missing parts decode as empty, as if no session had been opened and no alarm raised.
 const FORMAT_MIN: u32 = 1;
-/// The capacity of the buffer for a snapshot. glibc maps a buffer above 32 MiB separately, and returns it to the kernel when it is freed.
-/// It may keep a smaller one resident. Unused capacity takes no memory.
-const MAPPED_BYTES_MIN: usize = 33 << 20;
-/// A snapshot up to this size gets an ordinary buffer. It is glibc's own initial threshold for a separate mapping.
-const SMALL_BYTES_MAX: usize = 128 << 10;
 
 // The numbers of the large fields of `Snapshot`.
 const SITE_FIELD: u32 = 5;
@@ -70,9 +65,7 @@ fn level_of(format: u32) -> FeatureLevel {
 pub fn encode(dump: &Dump) -> Bytes {
     let mut bytes: Vec<u8> = Vec::new();
     write(dump, &mut |piece: &[u8]| {
-        if bytes.len() + piece.len() > SMALL_BYTES_MAX {
-            bytes.reserve(MAPPED_BYTES_MIN.saturating_sub(bytes.len()));
-        }
+        super::large_buffer::reserve(&mut bytes, piece.len());
         bytes.extend_from_slice(piece);
     });
     bytes.into()

@@ -1,5 +1,6 @@
 //! Splits a large command into parts and joins them again. Also encodes and decodes the parts, for the log and for snapshots.
 
+use super::large_buffer;
 use crate::network::parts::{deflate, inflate};
 use crate::propose::{BATCH_BYTES_MAX, COMMAND_BYTES_MAX};
 use labkeeper_machine::chain::Hash;
@@ -33,7 +34,9 @@ pub(crate) fn join(earlier: &[Arc<[u8]>], last: &CommandPart) -> Option<Vec<u8>>
     if id != last.id {
         return None;
     }
-    inflate(&deflated, COMMAND_BYTES_MAX as u64).ok().filter(|command| command.len() <= COMMAND_BYTES_MAX)
+    let mut buffer = Vec::new();
+    large_buffer::reserve(&mut buffer, COMMAND_BYTES_MAX);
+    inflate(&deflated, COMMAND_BYTES_MAX as u64, buffer).ok().filter(|command| command.len() <= COMMAND_BYTES_MAX)
 }
 
 pub(super) fn part_to_wire(part: &CommandPart) -> v1::CommandPartRecord {

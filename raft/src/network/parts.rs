@@ -105,7 +105,7 @@ impl JoinedMessage {
         if inflated_bytes == 0 {
             return Ok(bytes);
         }
-        let inflated = tokio::task::spawn_blocking(move || inflate(&bytes, inflated_bytes)).await;
+        let inflated = tokio::task::spawn_blocking(move || inflate(&bytes, inflated_bytes, Vec::new())).await;
         let inflated = inflated.map_err(|e| to_status(ErrorCode::Internal, &format!("the decompression task failed: {e}")))?;
         match inflated {
             Ok(message) if message.len() as u64 == inflated_bytes => Ok(message.into()),
@@ -120,9 +120,8 @@ pub(crate) fn deflate(message: &[u8]) -> io::Result<Vec<u8>> {
     Ok(deflated)
 }
 
-/// Inflates at most one byte more than the announced size, which is enough to detect an oversized message.
-pub(crate) fn inflate(deflated: &[u8], bytes: u64) -> io::Result<Vec<u8>> {
-    let mut message = Vec::new();
+/// Inflates at most one byte more than the announced size, which is enough to detect an oversized message. `message` is an empty buffer.
+pub(crate) fn inflate(deflated: &[u8], bytes: u64, mut message: Vec<u8>) -> io::Result<Vec<u8>> {
     DeflateDecoder::new(deflated).take(bytes + 1).read_to_end(&mut message)?;
     Ok(message)
 }
