@@ -138,6 +138,8 @@ impl Scheduler {
             groups.extend(plans.into_iter().map(|plan| GroupState::new(device, plan, now)));
             devices.push(DeviceState { health: Health::default(), groups: first..groups.len() });
         }
+        devices.shrink_to_fit();
+        groups.shrink_to_fit();
         let link = LinkState::Down { retry_at: now };
         Self {
             devices,

@@ -64,7 +64,7 @@ impl LastValues {
             name: name.clone(),
             max_age: device.max_age.unwrap_or(Duration::MAX),
             tags: device.tags.iter().map(|entry| tag(name, entry)).collect(),
-            liveness: Liveness::of(device),
+            liveness: Liveness::of(device).map(Box::new),
             unmonitored: None,
             dropped_at: None,
             written_at: BTreeMap::new(),
@@ -210,7 +210,7 @@ impl LastValues {
     /// Reports a failure for all tags of a device.
     pub(super) fn report_device_failure(&mut self, device: usize, error: &DriverError) {
         self.report_failure(device, 0..self.devices[device].tags.len(), error);
-        self.devices[device].liveness.iter_mut().for_each(Liveness::handle_outage);
+        self.devices[device].liveness.as_deref_mut().into_iter().for_each(Liveness::handle_outage);
     }
 
     /// Passes a change to the history if its report would put it in the wrong place, or if it is not reported. Returns whether it is there.

@@ -134,16 +134,12 @@ impl BusSpec {
 /// Groups devices into buses. Devices with the same driver and address share a bus. The result is sorted by driver and address.
 #[must_use]
 pub fn buses(devices: impl Iterator<Item = (Name, DeviceSpec)>) -> Vec<BusSpec> {
-    let mut by_address: BTreeMap<(DriverKind, String), BusSpec> = BTreeMap::new();
+    let mut by_address: BTreeMap<(DriverKind, String), Vec<(Name, DeviceSpec)>> = BTreeMap::new();
     for (name, device) in devices {
-        let bus = by_address.entry((device.driver, device.address.clone())).or_insert_with(|| BusSpec {
-            driver: device.driver,
-            address: device.address.clone(),
-            devices: BTreeMap::new(),
-        });
-        bus.devices.insert(name, device);
+        by_address.entry((device.driver, device.address.clone())).or_default().push((name, device));
     }
-    by_address.into_values().collect()
+    // A map that is built at once fills its nodes. Inserting in order would leave them half empty.
+    by_address.into_iter().map(|((driver, address), devices)| BusSpec { driver, address, devices: devices.into_iter().collect() }).collect()
 }
 
 #[cfg(test)]

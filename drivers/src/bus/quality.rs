@@ -29,7 +29,7 @@ pub(super) struct DeviceValues {
     pub name: Name,
     pub max_age: Duration,
     pub tags: Vec<TagState>,
-    pub liveness: Option<Liveness>,
+    pub liveness: Option<Box<Liveness>>,
     /// Why the server does not report the changes of some monitored tags.
     pub unmonitored: Option<String>,
     /// When pushed updates were last lost.

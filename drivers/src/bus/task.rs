@@ -105,10 +105,12 @@ impl<D: Driver> BusLoop<D> {
         if let Some(phase) = phase.filter(|_| is_fast) {
             scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
         }
+        let mut groups: Vec<_> = groups.into_iter().flatten().collect();
+        groups.shrink_to_fit();
         Self {
             driver,
             devices: bus_devices,
-            groups: groups.into_iter().flatten().collect(),
+            groups,
             heartbeats,
             held: vec![],
             measurement: None,

@@ -44,7 +44,7 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         tag: path.to_string(),
         unit: tag.unit.clone(),
         labels: tag.display.bool_labels.clone().map_or_else(|| tag.labels.0.clone(), |labels| (0..).zip(labels).collect()),
-        display: (tag.display != TagDisplay::default()).then(|| (&tag.display).into()),
+        display: (*tag.display != TagDisplay::default()).then(|| (&*tag.display).into()),
         parameters: tag.action.as_ref().map(|action| action.parameters.clone()).unwrap_or_default(),
         is_array: tag.array.is_some(),
         x: tag

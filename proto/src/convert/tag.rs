@@ -83,7 +83,7 @@ impl From<&TagSpec> for v1::Tag {
             max_age_ms: max_age.map(millis),
             array: array.as_ref().map(array_to_wire),
             labels: labels.0.clone(),
-            display: (*display != TagDisplay::default()).then(|| display.into()),
+            display: (**display != TagDisplay::default()).then(|| (&**display).into()),
             valid: valid.map(Into::into),
             invalid: match invalid {
                 NoValueCodes::Never => None,
@@ -141,7 +141,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             max_age: tag.max_age_ms.map(Duration::from_millis),
             array: tag.array.as_ref().map(array_from_wire).transpose()?,
             labels: Labels(tag.labels),
-            display: tag.display.map(Into::into).unwrap_or_default(),
+            display: tag.display.map(TagDisplay::from).unwrap_or_default().into(),
             valid: tag.valid.map(Into::into),
             invalid: match tag.invalid {
                 None => NoValueCodes::Never,

@@ -124,7 +124,8 @@ impl Segment {
     /// Opens the segment's buses. They do nothing until the segment's subtree is started.
     #[must_use]
     pub fn open(context: OwnerContext, name: String, session: SessionId, epoch: Epoch, site: Arc<SiteSpec>) -> Arc<Self> {
-        let raw_readings = Arc::new(RawReadings::new(&site, &name));
+        let recording = Arc::new(context.start_recording(&name, epoch, &describe_grant(&context, &name, epoch), &site));
+        let raw_readings = Arc::new(RawReadings::new(recording.tags()));
         let inputs =
             TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
         let mut segment = Self {
@@ -133,8 +134,8 @@ impl Segment {
             overrides: Arc::default(),
             policy_doubts: Arc::default(),
             restarts: Arc::default(),
-            recording: Arc::new(context.start_recording(&name, epoch, &describe_grant(&context, &name, epoch), &site)),
-            alarm_feed: Arc::new(AlarmFeed::new(raw_readings.tags().into_iter())),
+            alarm_feed: Arc::new(AlarmFeed::new(recording.tags().cloned())),
+            recording,
             calculator: SegmentCalculator::new(&context, &site, &name, &raw_readings),
             context,
             name,

@@ -34,9 +34,9 @@ impl ReadOnlySegment {
     /// Opens the buses. They do nothing until they are started.
     #[must_use]
     pub fn open(context: &OwnerContext, name: &str, epoch: Epoch, site: Arc<SiteSpec>) -> Self {
-        let raw_readings = Arc::new(RawReadings::new(&site, name));
         let alarm_feed = AlarmFeed::new(std::iter::empty());
         let recording = context.start_recording(name, epoch, READ_ONLY_CAUSE, &site);
+        let raw_readings = Arc::new(RawReadings::new(recording.tags()));
         let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
         let reject_writes = |_: &BusSpec| -> LeaseCheck { Arc::new(|| Err("this node is polling read-only".into())) };
         let buses = open_buses(

@@ -96,7 +96,7 @@ impl<'s> ChangedInputs<'s> {
 fn control_config(mut device: DeviceSpec) -> DeviceSpec {
     for tag in device.tags.values_mut() {
         tag.description.clear();
-        tag.display = TagDisplay::default();
+        tag.display = TagDisplay::default().into();
         tag.alarms.clear();
         tag.setpoint_alarm = true;
         tag.measure_needs_operate = false;
@@ -150,7 +150,7 @@ mod tests {
         let change = |plug: &mut DeviceSpec| {
             let bool_labels = Some(["closed".into(), "open".into()]);
             plug.tags.get_mut("on").unwrap().display =
-                TagDisplay { title: "Valve".into(), digits: Some(3), bool_labels, ..TagDisplay::default() };
+                TagDisplay { title: "Valve".into(), digits: Some(3), bool_labels, ..TagDisplay::default() }.into();
         };
         assert_eq!(effect_of(change), (true, true));
         assert_eq!(effect_of(|plug| plug.simulate = Some("bank".into())), (true, true));

@@ -102,10 +102,8 @@ pub struct RawReadings {
 impl RawReadings {
     /// Creates a table for the readable tags of a segment.
     #[must_use]
-    pub fn new(site: &SiteSpec, segment: &str) -> Self {
-        let readings = Self::default();
-        readings.reconfigure(site, segment, |_| false);
-        readings
+    pub fn new<'t>(tags: impl Iterator<Item = &'t TagPath>) -> Self {
+        Self { tags: RwLock::new(tags.map(|path| (path.clone(), SharedReadings::default())).collect()) }
     }
 
     /// Changes to the tags of a new configuration. A remaining tag keeps its entry, and also its readings if they are still valid.

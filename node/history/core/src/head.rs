@@ -79,7 +79,8 @@ pub struct Chunk {
     pub span: ChunkSpan,
     /// The journal location of each record, in order.
     pub locations: Vec<RecordLocation>,
-    columns: BTreeMap<u32, PackedRows>,
+    /// The rows are boxed because tags are added almost in order, which leaves half of the map's slots empty.
+    columns: BTreeMap<u32, Box<PackedRows>>,
     weight: usize,
     /// The record number after the last record that has been flushed to a file.
     flushed_until: u64,
@@ -121,7 +122,7 @@ impl Chunk {
     #[must_use]
     pub fn tag(&self, tag: &str) -> Option<(&TagHeader, Rows)> {
         let header = self.tag_header(tag)?;
-        Some((header, self.columns.get(&header.number).map(PackedRows::unpack).unwrap_or_default()))
+        Some((header, self.columns.get(&header.number).map(|rows| rows.unpack()).unwrap_or_default()))
     }
 
     /// Returns whether a tag has a sample at one of the given times.
@@ -223,7 +224,7 @@ impl Head {
             let previous = chunks.range_mut((stream.epoch, 0)..(stream.epoch, number)).next_back().map(|(_, chunk)| chunk);
             let table = previous.and_then(|chunk| {
                 // Release spare capacity, unless a reader still shares the chunk.
-                Arc::get_mut(chunk).into_iter().flat_map(|chunk| chunk.columns.values_mut()).for_each(PackedRows::shrink_to_fit);
+                Arc::get_mut(chunk).into_iter().flat_map(|chunk| chunk.columns.values_mut()).for_each(|rows| rows.shrink_to_fit());
                 (chunk.table.header == *header).then(|| chunk.table.clone())
             });
             let chunk = Chunk {

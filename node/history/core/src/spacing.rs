@@ -52,27 +52,39 @@ impl SampleSpacing {
     /// Adds samples, which are in time order for each tag.
     pub fn extend(&mut self, samples: impl Iterator<Item = TagSample>) {
         // The position in `waiting` of each tag's latest sample.
-        let mut positions: Vec<Option<usize>> = vec![];
+        let mut positions: Vec<Option<usize>> = vec![None; self.last_ms.len()];
         for (position, sample) in self.waiting.iter().enumerate() {
             *entry(&mut positions, sample.tag, None) = Some(position);
         }
-        self.waiting.reserve(samples.size_hint().0);
-        for sample in samples {
-            let last_ms = *entry(&mut self.last_ms, sample.tag, i64::MIN);
-            let position = entry(&mut positions, sample.tag, None);
+        let mut kept = self.waiting.len();
+        if kept == 0 {
+            // This reuses the memory of the caller's vector. The samples are then spaced in place, so a round is never copied.
+            self.waiting = samples.collect();
+        } else {
+            self.waiting.extend(samples);
+        }
+        let added = kept..self.waiting.len();
+        for index in added {
+            let TagSample { tag, time_ms: arrived_ms, .. } = self.waiting[index];
+            let last_ms = *entry(&mut self.last_ms, tag, i64::MIN);
+            let position = entry(&mut positions, tag, None);
             if let Some(previous) = *position
-                && last_ms >= sample.time_ms.saturating_add(SHIFT_MS_MAX)
+                && last_ms >= arrived_ms.saturating_add(SHIFT_MS_MAX)
             {
-                self.waiting[previous].value = sample.value;
-                self.add_loss(sample.tag, TagLoss { from_ms: sample.time_ms, to_ms: sample.time_ms, samples: 1 });
+                self.waiting[index].time_ms = self.waiting[previous].time_ms;
+                self.waiting.swap(previous, index);
+                self.add_loss(tag, TagLoss { from_ms: arrived_ms, to_ms: arrived_ms, samples: 1 });
                 continue;
             }
-            let time_ms = sample.time_ms.max(last_ms.saturating_add(1));
-            self.shift_ms = self.shift_ms.max(time_ms.abs_diff(sample.time_ms));
-            *position = Some(self.waiting.len());
-            self.last_ms[sample.tag as usize] = time_ms;
-            self.waiting.push(TagSample { time_ms, ..sample });
+            let time_ms = arrived_ms.max(last_ms.saturating_add(1));
+            self.shift_ms = self.shift_ms.max(time_ms.abs_diff(arrived_ms));
+            *position = Some(kept);
+            self.last_ms[tag as usize] = time_ms;
+            self.waiting[index].time_ms = time_ms;
+            self.waiting.swap(kept, index);
+            kept += 1;
         }
+        self.waiting.truncate(kept);
     }
 
     /// Adds a loss. Its period is extended over the samples that may have moved out of it, and is never empty.
@@ -113,6 +125,9 @@ impl SampleSpacing {
 
     /// Changes to the tag numbers of a new header, and forgets the tags that it does not record.
     pub fn renumber(&mut self, old: &ChunkHeader, new: &ChunkHeader) {
+        if self.last_ms.is_empty() {
+            return;
+        }
         let by_name: BTreeMap<&str, u32> = new.tags.iter().map(|tag| (tag.tag.as_str(), tag.number)).collect();
         let numbers: BTreeMap<u32, u32> = old.tags.iter().filter_map(|tag| Some((tag.number, *by_name.get(tag.tag.as_str())?))).collect();
         for (tag, time_ms) in (0_u32..).zip(std::mem::take(&mut self.last_ms)) {

@@ -149,6 +149,11 @@ impl Recording {
         &self.buffer.stream
     }
 
+    /// Returns the readable tags of the segment. A clone of a path shares its text.
+    pub fn tags(&self) -> impl Iterator<Item = &TagPath> {
+        self.inputs.keys()
+    }
+
     /// Returns the input of a tag, or `None` if the tag is not readable or belongs to another segment.
     #[must_use]
     pub fn input(&self, path: &TagPath) -> Option<&Arc<TagInput>> {
@@ -375,8 +380,8 @@ impl StreamBuffer {
     pub(crate) fn drain(&self, hold_after: Option<Moment>) -> PendingSamples {
         let mut pending = self.pending.lock();
         let has_ended = pending.has_ended;
-        // The next round usually has as many samples. A buffer that grows in steps leaves freed memory in the arena of each bus's thread.
-        let samples = Vec::with_capacity(pending.samples.len());
+        // The next round usually has about as many samples. A buffer that is slightly too small doubles, and leaves its old memory unused.
+        let samples = Vec::with_capacity(pending.samples.len() + pending.samples.len() / 8);
         let mut taken = std::mem::replace(&mut *pending, PendingSamples { samples, has_ended, ..PendingSamples::default() });
         taken.held_after = hold_after.filter(|_| !has_ended && taken.dropped == 0);
         if let Some(after) = taken.held_after {

@@ -1,13 +1,13 @@
 //! Options that take memory only if they differ from their default. A device uses the options of one driver, and a node holds several
-//! copies of each device (ADR 0073).
+//! copies of each device. Most tags have no display options (ADR 0073).
 
-use super::{LineOptions, MqttOptions, ServerOptions};
+use super::{LineOptions, MqttOptions, ServerOptions, TagDisplay};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 
 /// A type whose default value exists once in the process.
-pub trait SharedDefault: Default + Eq + 'static {
+pub trait SharedDefault: Default + PartialEq + 'static {
     fn shared_default() -> &'static Self;
 }
 
@@ -22,7 +22,7 @@ macro_rules! shared_default {
     )*};
 }
 
-shared_default!(LineOptions, MqttOptions, ServerOptions);
+shared_default!(LineOptions, MqttOptions, ServerOptions, TagDisplay);
 
 /// Behaves like a `Box<T>`, but allocates nothing for the default value.
 #[derive(Clone, Default)]

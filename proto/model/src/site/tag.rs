@@ -2,8 +2,8 @@
 
 use super::keys::kinds::*;
 use super::{
-    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType, alarm, array, check, codes, display, motion,
-    source,
+    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, Sparse, TagDisplay, ValueType, alarm, array, check, codes, display,
+    motion, source,
 };
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
@@ -212,7 +212,7 @@ keys! {
         pub array: Option<ArraySpec> => "..": group(&array::ARRAY).when(|case| case.type_name.starts_with("array")),
         /// [Labels](tags.md#labels) for the codes of an unscaled integer, such as `{ 0 = "off", 4 = "fault" }`.
         pub labels: Labels => "labels": codes::labels().when(|case| case.type_name != "bool"),
-        pub display: TagDisplay => "..": group(&display::DISPLAY),
+        pub display: Sparse<TagDisplay> => "..": group(&display::DISPLAY),
         /// A reading outside this [range](tags.md#ranges) is `uncertain:out_of_range`. Default: all values
         pub valid: Option<Limits> => "valid": table(&RANGE),
         /// Raw numbers that mean `bad:no_value`, such as `[0x7FFF]`. `true` stands for the minimum of a signed type, the maximum of an

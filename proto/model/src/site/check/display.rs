@@ -15,7 +15,7 @@ pub(super) fn check_timezone(findings: &mut Findings, name: &str) {
 }
 
 pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
-    let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = &tag.display;
+    let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = &*tag.display;
     if !title.is_empty() && !is_short_name(title) {
         let message = msg!(invalid_title, NAME_LEN_MAX);
         findings.error(&["title"], message, msg!(shorten_title));
