@@ -29,6 +29,7 @@ const FILES: &[&str] = &[
     "document",
     "screen",
     "notice",
+    "oidc",
     "outage",
     "preset",
     "recovery",

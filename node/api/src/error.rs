@@ -40,6 +40,21 @@ impl fmt::Display for ApiError {
 
 impl std::error::Error for ApiError {}
 
+/// Formats an error with its chain of causes, because a message such as "db error" is useless alone. Skips causes that the message already
+/// contains.
+pub fn describe_error(error: impl std::error::Error) -> String {
+    let mut message = error.to_string();
+    let mut cause = error.source();
+    while let Some(inner) = cause {
+        let inner_message = inner.to_string();
+        if !message.contains(&inner_message) {
+            message = format!("{message}: {inner_message}");
+        }
+        cause = inner.source();
+    }
+    message
+}
+
 /// Maps an error code to its gRPC and HTTP status. Codes are grouped by what the caller can do next.
 fn statuses(code: ErrorCode) -> (Code, u16) {
     use ErrorCode as E;
@@ -53,6 +68,10 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
             (Code::FailedPrecondition, 409)
         }
         E::BrowserEditingOff | E::HostNotPaired | E::HostInstallFailed => (Code::FailedPrecondition, 409),
+        E::NoOidcProvider => (Code::FailedPrecondition, 409),
+        // A status of 500 or more would make clients treat this node as failed.
+        E::OidcProviderFailed => (Code::FailedPrecondition, 424),
+        E::OidcLoginRefused | E::NoGrantedGroup => (Code::PermissionDenied, 403),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
         E::RunDataUnavailable => (Code::Unavailable, 503),
         E::RunDataRefused => (Code::FailedPrecondition, 409),

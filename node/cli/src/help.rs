@@ -16,7 +16,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),
     ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),
     ("Diagnostics", &["status", "health", "doctor", "tree", "support"]),
-    ("Authentication and audit", &["login", "logout", "whoami", "user", "token", "secret", "access", "audit"]),
+    ("Authentication and audit", &["login", "logout", "whoami", "user", "token", "secret", "oidc", "access", "audit"]),
     ("Shell integration", &["completions", "man"]),
 ];
 

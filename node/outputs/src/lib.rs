@@ -4,7 +4,6 @@
 //! The node runs each of them as a supervised task. Device control does not depend on any of them.
 
 pub mod epics;
-mod errors;
 pub mod notify;
 pub mod publish;
 pub mod secret;

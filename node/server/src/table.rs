@@ -20,7 +20,7 @@ use labkeeper_api::run_data::{download, read, write};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
     access, alarms, arrays, audit, cluster, commands, control, device, drain, driver_hosts, explore, interlocks, keys, logbook, measure,
-    metrics, notifications, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
+    metrics, notifications, oidc, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
     tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
@@ -229,6 +229,16 @@ pub(crate) fn row(call: Call) -> Rpc {
         ListSecrets     => unary(always(CONFIGURE_SITE), access::list_secrets)     .get("/api/v1/secrets", optional_body),
         SetSecret       => unary(always(CONFIGURE_SITE), access::set_secret)       .post("/api/v1/secrets", optional_body),
         RemoveSecret    => unary(always(CONFIGURE_SITE), access::remove_secret)    .post("/api/v1/secrets/remove", optional_body),
+
+        // Logins through an OpenID Connect provider
+        GetOidc             => unary(always(ADMIN),  oidc::get)            .get("/api/v1/oidc", no_query),
+        SetOidcProvider     => unary(always(ADMIN),  oidc::set_provider)   .post("/api/v1/oidc/provider", body),
+        SetOidcGroup        => unary(always(ADMIN),  oidc::set_group)      .post("/api/v1/oidc/group", body),
+        StartOidcLogin      => unary(always(PUBLIC), oidc::login::start)   .post("/api/v1/access/oidc/start", body),
+        FinishOidcLogin     => unary(always(PUBLIC), oidc::login::finish)  .post("/api/v1/access/oidc/finish", body),
+        StartBrowserLogin   => unary(always(PUBLIC), oidc::program::start) .grpc_only(),
+        ApproveBrowserLogin => unary(always(USER),   oidc::program::approve).post("/api/v1/access/approve", body),
+        PollBrowserLogin    => unary(always(PUBLIC), oidc::program::poll)  .grpc_only(),
 
         // Keys. A node without a site has no users, so the first two calls require admin.sock or a code instead.
         InitClosed => unary(PUBLIC,         keys::init_closed) .grpc_only(),

@@ -113,6 +113,7 @@ fn without_secrets(mut request: ClientRequest) -> ClientRequest {
             *password = String::new()
         }
         Operation::Access(AccessOp::SetSecret { encrypted, .. }) => *encrypted = Vec::new(),
+        Operation::Access(AccessOp::SetOidcProvider { provider: Some(provider) }) => Arc::make_mut(provider).encrypted_secret = Vec::new(),
         Operation::ChangeDocument(change) => change.reduce_to_hashes(),
         _ => {}
     }

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use tonic::{Request, Status};
 
 /// A `Status` limits the length of a message, which may quote the request of an unauthenticated client.
-type RpcResult<T> = Result<T, Status>;
-type AccessOpResult = RpcResult<v1::AccessDeedResponse>;
+pub(crate) type RpcResult<T> = Result<T, Status>;
+pub(crate) type AccessOpResult = RpcResult<v1::AccessDeedResponse>;
 
 pub async fn who_am_i(services: &Services, _: v1::WhoAmIRequest) -> RpcResult<v1::WhoAmIResponse> {
     Ok(services.describe_identity(caller().log_identity().map(|identity| identity.authentication))?)
@@ -39,8 +39,7 @@ pub async fn login(services: &Services, request: v1::LoginRequest) -> RpcResult<
     } else {
         auth.logins.redeem(&ticket, Instant::now())?
     };
-    let identity = services.describe_identity(Some(Authentication::Credential(CredentialId::from_digest(&digest(&token)))))?;
-    Ok(v1::LoginResponse { token, you: Some(identity) })
+    Ok(services.login_response(token)?)
 }
 
 pub async fn logout(services: &Services, _: v1::LogoutRequest) -> AccessOpResult {
@@ -118,7 +117,11 @@ pub async fn create_token(services: &Services, request: v1::CreateTokenRequest) 
         (person, false) => Some(parse_name("person", person)?),
         (_, true) => return Err(bad_request("a token belongs either to a user or to the site, not both").into()),
     };
-    let lifetime = if valid_ms == 0 { TOKEN_LIFETIME_DEFAULT } else { Duration::from_millis(valid_ms) };
+    let mut lifetime = Duration::from_millis(valid_ms);
+    // The CLI and the web UI send the default as a number. It must also work for a user whose tokens have a lower limit.
+    if lifetime.is_zero() || lifetime == TOKEN_LIFETIME_DEFAULT {
+        lifetime = TOKEN_LIFETIME_DEFAULT.min(services.cluster.read(|machine| machine.token_lifetime_max(user.as_ref())));
+    }
     let token = crate::auth::secret::token();
     let digest = digest(&token);
     let label = parse_name("label", &label)?;
@@ -178,6 +181,12 @@ pub async fn remove_secret(services: &Services, request: v1::RemoveSecretRequest
 }
 
 impl Services {
+    /// Describes a session that has just started.
+    pub(crate) fn login_response(&self, token: String) -> Result<v1::LoginResponse, ApiError> {
+        let identity = self.describe_identity(Some(Authentication::Credential(CredentialId::from_digest(&digest(&token)))))?;
+        Ok(v1::LoginResponse { token, you: Some(identity) })
+    }
+
     pub(crate) async fn commit_access_op(&self, op: AccessOp, reason: &str, id: &str) -> AccessOpResult {
         self.require_keys()?;
         let command = with_request_id(id, Operation::Access(op).into_command(RequestOrigin::new(caller().name(""), reason)))?;
@@ -213,14 +222,14 @@ impl Services {
 
     /// Fails if the site has no keys yet, so that the caller learns to create them first. If the site has keys, the state machine checks
     /// whether their rollout is complete.
-    fn require_keys(&self) -> Result<(), ApiError> {
+    pub(crate) fn require_keys(&self) -> Result<(), ApiError> {
         let no_keys = || ApiError::new(ErrorCode::NotSecured, "the site has no keys yet, so it cannot have users, tokens or secrets");
         self.cluster.keyring().ca().map(drop).ok_or_else(no_keys)
     }
 }
 
 /// Passes on a request that contains or returns a secret. Fails if it crossed a network without TLS.
-fn require_encryption<T>(request: T) -> Result<T, ApiError> {
+pub(crate) fn require_encryption<T>(request: T) -> Result<T, ApiError> {
     let unencrypted =
         || ApiError::new(ErrorCode::TokenInClear, "passwords, tokens and secrets require TLS; any that was just sent may have been read");
     caller().is_private.then_some(request).ok_or_else(unencrypted)
@@ -230,7 +239,7 @@ fn parse_name(field: &str, text: &str) -> Result<Name, ApiError> {
     Name::new(text).map_err(|error| bad_request(&format!("{field}: {text:?}: {error}")))
 }
 
-fn parse_grants(texts: &[String]) -> Result<Vec<Grant>, ApiError> {
+pub(crate) fn parse_grants(texts: &[String]) -> Result<Vec<Grant>, ApiError> {
     texts.iter().map(|text| Grant::parse(text).map_err(|reason| ApiError::new(ErrorCode::BadGrant, reason))).collect()
 }
 
@@ -238,6 +247,6 @@ fn no_token() -> ApiError {
     bad_request("the request has no session or token")
 }
 
-fn bad_request(message: &str) -> ApiError {
+pub(crate) fn bad_request(message: &str) -> ApiError {
     ApiError::new(ErrorCode::BadRequest, message)
 }

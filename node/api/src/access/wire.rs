@@ -30,6 +30,7 @@ impl Services {
         };
         self.cluster.read(|machine| {
             response.site_name.clone_from(&machine.site().name);
+            response.oidc_label = machine.access().oidc_provider.as_ref().map(|provider| provider.label.clone()).unwrap_or_default();
             let Some(credential) = credential else { return Ok(response) };
             let identity = machine.identify(&credential, now)?;
             if let Some(stored) = identity.credential {
@@ -87,6 +88,6 @@ pub(super) fn token(id: CredentialId, credential: &Credential) -> v1::TokenStatu
     }
 }
 
-fn grant_strings(grants: &[Grant]) -> Vec<String> {
+pub(crate) fn grant_strings(grants: &[Grant]) -> Vec<String> {
     grants.iter().map(Grant::to_string).collect()
 }

@@ -24,7 +24,7 @@ pub(crate) mod login;
 mod origin;
 mod policy;
 pub(crate) mod secret;
-mod throttle;
+pub(crate) mod throttle;
 
 pub use caller::{Caller, caller};
 pub use connection::{AUTH_TIMEOUT, ConnectionState, LimitedConnection};
@@ -97,6 +97,7 @@ pub struct Authenticator {
     /// When the latest successful read barrier was started.
     caught_up: tokio::sync::Mutex<Option<Instant>>,
     pub(crate) logins: Logins,
+    pub(crate) oidc: crate::oidc::ProviderClient,
 }
 
 /// An authorized call. It counts towards its token's concurrency limit until it is dropped.
@@ -111,8 +112,8 @@ pub struct AuthorizedCall {
 impl Authenticator {
     #[must_use]
     pub fn new(cluster: Cluster, settings: ListenSettings) -> Arc<Self> {
-        let (unauthenticated_connections, calls_per_token, events, caught_up, logins) = Default::default();
-        Arc::new(Self { cluster, settings, unauthenticated_connections, calls_per_token, events, caught_up, logins })
+        let (unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc) = Default::default();
+        Arc::new(Self { cluster, settings, unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc })
     }
 
     pub const fn cluster(&self) -> &Cluster {

@@ -17,6 +17,11 @@ pub(crate) fn session() -> String {
     with_prefix(SESSION_PREFIX)
 }
 
+/// Returns the session token with these bytes, which must be as hard to guess as random ones.
+pub(crate) fn session_from(bytes: &[u8; RANDOM_BYTES]) -> String {
+    format!("{SESSION_PREFIX}{}", hex::encode(bytes))
+}
+
 pub(crate) fn ticket() -> String {
     with_prefix(TICKET_PREFIX)
 }

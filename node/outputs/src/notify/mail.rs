@@ -9,7 +9,7 @@ use super::NotifyContext;
 use super::login::Login;
 use super::message::Message;
 use super::recipients::{RecipientStatus, RecipientTracker};
-use crate::errors::describe_error;
+use labkeeper_api::error::describe_error;
 use labkeeper_model::site::MailSpec;
 use lettre::Address;
 use lettre::message::Mailbox;

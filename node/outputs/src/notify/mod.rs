@@ -9,7 +9,6 @@
 //! sent, when, and how often it is retried. This module only sends.
 
 mod batcher;
-mod http;
 mod login;
 mod mail;
 mod message;

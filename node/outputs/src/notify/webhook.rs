@@ -3,19 +3,20 @@
 //! Only a timely 2xx response whose body reports no error is a success. Redirects are failures, because the user configured that exact URL.
 //! `Retry-After` (RFC 9110, 10.2.3) pauses all messages to the URL, because chat services extend the rate limit for clients that ignore it.
 
-use super::http::{HttpClient, split_login};
 use super::response;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use hyper_util::client::proxy::matcher::Matcher;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use labkeeper_api::http_client::{HttpClient, split_login};
 use labkeeper_host::clock;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The size at which reading a response stops. Some chat services return the whole message, which has a few kilobytes.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// The cap on `Retry-After`. It equals the longest retry interval, so that a message is tried several times regardless of the header's
 /// value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
@@ -84,7 +85,7 @@ pub(super) struct Webhooks {
 impl Webhooks {
     /// Creates a client that uses the proxies in the node's environment.
     pub(super) fn new() -> Self {
-        Self { client: HttpClient::new(Matcher::from_env()), paused: Mutex::default() }
+        Self { client: HttpClient::new(RESPONSE_BYTES_MAX), paused: Mutex::default() }
     }
 
     /// Posts a message with `key` as its idempotency key. Returns the start of the response's body.
@@ -96,7 +97,7 @@ impl Webhooks {
             return Err(reason.into());
         }
         let headers = endpoint.request_headers(key)?;
-        let response = self.client.post(&endpoint.url, headers, body).await?;
+        let response = self.client.send(Method::POST, &endpoint.url, headers, body).await?;
         let reason = format!("the server answered {}", response.status().as_u16());
         if response.status().is_success() {
             let body = String::from_utf8_lossy(response.body());

@@ -5,7 +5,7 @@
 //! ```
 
 use super::Sink;
-use crate::errors::describe_error;
+use labkeeper_api::error::describe_error;
 use labkeeper_history::series::Series;
 use labkeeper_history::sources::Positions;
 use labkeeper_host::clock;

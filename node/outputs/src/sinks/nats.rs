@@ -16,7 +16,6 @@
 use super::Sink;
 use super::follow::{SampleReader, SinkTarget, follow};
 use super::messages::{BatchOrigin, Message, PublishedMessages, subject};
-use crate::errors::describe_error;
 use crate::secret;
 use async_nats::header::HeaderMap;
 use async_nats::jetstream::consumer::pull::Config as ConsumerConfig;
@@ -27,6 +26,7 @@ use async_nats::jetstream::stream::{Config as StreamConfig, RetentionPolicy, Str
 use async_nats::jetstream::{Context, ContextBuilder, Message as Received};
 use async_nats::{ConnectErrorKind, ConnectOptions, Event, ServerAddr, ServerError};
 use futures::StreamExt as _;
+use labkeeper_api::error::describe_error;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::Positions;
 use labkeeper_model::Epoch;

@@ -1,7 +1,7 @@
 //! Configures TLS for a database, so that the server's certificate is verified as the URL's `sslmode` requires.
 
 use super::sslmode::TlsOptions;
-use crate::errors::describe_error;
+use labkeeper_api::error::describe_error;
 use labkeeper_host::tls::{Verification, Verifier};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};

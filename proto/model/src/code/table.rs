@@ -491,6 +491,18 @@ error_codes! {
     UntrustedCertificate = 8023, "untrusted_certificate",
         "The node's certificate was not issued by a trusted certificate authority.",
         "Compare the fingerprint with `labkeeper cluster status` on a node, then run `labkeeper login`.";
+    NoOidcProvider = 8024, "no_oidc_provider",
+        "The site has no OpenID Connect provider.",
+        "Log in with a password or a token. An admin can set a provider with `labkeeper oidc set`.";
+    OidcProviderFailed = 8025, "oidc_provider_failed",
+        "The OpenID Connect provider cannot be reached, or its reply cannot be used.",
+        "Try again later; local users and existing sessions still work. An admin can check the settings with `labkeeper oidc show`.";
+    OidcLoginRefused = 8026, "oidc_login_refused",
+        "A login through the OpenID Connect provider failed a check.",
+        "Log in again. If the error stays, give this message to an admin.";
+    NoGrantedGroup = 8027, "no_granted_group",
+        "None of the account's groups has a grant on this site.",
+        "Give this message to an admin, who can add a grant with `labkeeper oidc grant GROUP GRANT`.";
 
     MembersOnly = 8101, "members_only",
         "Only nodes may make this call, and the caller has not authenticated as a node of this site.",

@@ -50,7 +50,7 @@ impl Machine {
     pub(crate) fn authorize_operation(&self, caller: &Identity<'_>, operation: &Operation, now: Timestamp) -> Result<(), Rejection> {
         let operate = |tag: &TagPath| caller.require(Permission::Operate, &device_target(tag.device()));
         match operation {
-            Operation::Access(operation) => self.authorize_access_op(caller, operation),
+            Operation::Access(operation) => self.authorize_access_op(caller, operation, now),
             Operation::Countersign(request) => operate(&request.tag).and_then(|()| check_recent_login(caller, now)),
             // On a site without authentication, a token must not allow less than an unauthenticated client may do.
             _ if !self.requires_auth() => Ok(()),
@@ -148,7 +148,7 @@ impl Machine {
         if needs_two_people { check_recent_login(caller, now) } else { Ok(()) }
     }
 
-    fn authorize_access_op(&self, caller: &Identity<'_>, op: &AccessOp) -> Result<(), Rejection> {
+    fn authorize_access_op(&self, caller: &Identity<'_>, op: &AccessOp, now: Timestamp) -> Result<(), Rejection> {
         let admin = || caller.require(Permission::Admin, &AccessTarget::Site);
         // Users manage their own account only from a password login. Otherwise a token could create another token with more permissions or
         // a longer lifetime.
@@ -172,14 +172,21 @@ impl Machine {
             AccessOp::Revoke { id } => {
                 own_account_or_admin(self.access.credentials.get(id).and_then(|credential| credential.user.as_ref()))
             }
+            AccessOp::SetOidcProvider { .. } | AccessOp::SetOidcGroup { .. } => admin(),
+            AccessOp::ApproveLogin { .. } if caller.credential.is_some_and(|session| is_recent_login(session, now)) => Ok(()),
+            AccessOp::ApproveLogin { .. } => {
+                Err(Rejection::new(ErrorCode::OidcLoginRefused, msg!(approval_needs_login, RECENT_LOGIN_MAX.as_secs() / 60)))
+            }
             AccessOp::SetSecret { .. } | AccessOp::RemoveSecret { .. } => caller.require(Permission::Configure, &AccessTarget::Site),
         }
     }
 
     /// Refuses to remove the last admin, unless the caller is root on a node (through the admin socket). Root is exempt because the last
-    /// admin's laptop may have been lost, and root can create a new admin.
+    /// admin's laptop may have been lost, and root can create a new admin. Only local users count, because the others cannot log in while
+    /// the OpenID Connect provider is down.
     fn check_not_last_admin(&self, caller: &Identity<'_>, name: &Name) -> Result<(), Rejection> {
-        let admins = self.access.users.iter().filter(|(_, user)| !user.disabled && user.grants.contains(&Role::Admin.into()));
+        let admins =
+            self.access.users.iter().filter(|(_, user)| !user.disabled && user.oidc.is_none() && user.grants.contains(&Role::Admin.into()));
         if caller.credential.is_some() && admins.map(|(admin, _)| admin).eq([name]) {
             return Err(Rejection::new(ErrorCode::LastAdmin, msg!(only_admin, name)));
         }
@@ -191,10 +198,14 @@ fn device_target(name: &str) -> AccessTarget {
     Name::new(name).map_or(AccessTarget::Site, |name| AccessTarget::Scope(Scope::Device(name)))
 }
 
+pub(super) fn is_recent_login(credential: &Credential, now: Timestamp) -> bool {
+    credential.is_session() && now.saturating_since(credential.created) <= RECENT_LOGIN_MAX
+}
+
 /// Checks that the caller counts as one person of the two-person rule: a user who has recently logged in with a password.
 fn check_recent_login(caller: &Identity<'_>, now: Timestamp) -> Result<(), Rejection> {
     let message = match caller.credential.filter(|credential| credential.is_session()) {
-        Some(session) if now.saturating_since(session.created) <= RECENT_LOGIN_MAX => return Ok(()),
+        Some(session) if is_recent_login(session, now) => return Ok(()),
         Some(_) => msg!(login_too_old, caller.name, RECENT_LOGIN_MAX.as_secs() / 60),
         None => msg!(password_login_needed),
     };

@@ -68,6 +68,8 @@ pub struct Credential {
     pub exposed: bool,
     /// When the credential was revoked.
     pub revoked: Option<Timestamp>,
+    /// The code of a program whose login this session has approved; see `approval`.
+    pub approved_code: Option<String>,
 }
 
 impl Credential {
@@ -77,7 +79,7 @@ impl Credential {
         CredentialId::from_digest(&self.digest)
     }
 
-    /// Returns whether this is a login session, which was created with a password.
+    /// Returns whether this is a login session.
     #[must_use]
     pub const fn is_session(&self) -> bool {
         self.label.is_none()
@@ -127,14 +129,16 @@ impl Machine {
         grants: Vec<Grant>,
         lifetime: Duration,
     ) -> ChangeResult {
-        if lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
-            return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(invalid_token_lifetime, format_lifetime(lifetime))));
+        let lifetime_text = check_token_lifetime(lifetime)?;
+        let lifetime_max = self.token_lifetime_max(user.as_ref());
+        if let Some(name) = user.as_ref().filter(|_| lifetime > lifetime_max) {
+            return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(token_outlasts_account, name, format_lifetime(lifetime_max))));
         }
         self.check_token_grants(user.as_ref(), &grants)?;
         check_capacity(msg!(tokens), self.valid_credentials().filter(|other| !other.is_session()).count(), TOKENS_MAX)?;
         let permissions = if grants.is_empty() { msg!(permissions_of_user) } else { describe_grants(&grants) };
         let token = Credential { digest, user, label: Some(label), grants, ..Credential::default() };
-        let detail = msg!(token_created, token.describe(), format_lifetime(lifetime), permissions);
+        let detail = msg!(token_created, token.describe(), lifetime_text, permissions);
         self.issue_credential(token, lifetime)?;
         Ok(Some(detail))
     }
@@ -163,14 +167,21 @@ impl Machine {
         if !self.user(name).is_ok_and(|user| user.password.is_some() && user.revision == revision && !user.disabled) {
             return Err(Rejection::new(ErrorCode::LoginFailed, msg!(login_failed)));
         }
+        if self.has_credential(&digest) { Ok(()) } else { self.start_session(name, digest, from, effects) }
+    }
+
+    /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its login must then change nothing.
+    #[must_use]
+    pub fn has_credential(&self, digest: &Digest) -> bool {
+        self.access.credentials.get(&CredentialId::from_digest(digest)).is_some_and(|stored| stored.digest == *digest)
+    }
+
+    pub(super) fn start_session(&mut self, name: &Name, digest: Digest, from: &str, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
         let id = CredentialId::from_digest(&digest);
-        if self.access.credentials.get(&id).is_some_and(|stored| stored.digest == digest) {
-            // A retry of the same login changes nothing, even after its logout.
-            return Ok(());
-        }
+        let method = self.user(name)?.login_method();
         let open_sessions = self.valid_credentials().filter(|other| other.is_session() && other.user.as_ref() == Some(name));
         let open_sessions: Vec<_> = open_sessions.map(|session| (session.last_used, session.id())).collect();
-        self.with_audit_identity(AuditIdentity::new(name.as_str(), "password", from), |machine| {
+        self.with_audit_identity(AuditIdentity::new(name.as_str(), method, from), |machine| {
             machine.issue_credential(Credential { digest, user: Some(name.clone()), ..Credential::default() }, SESSION_LIFETIME_MAX)?;
             machine.write_audit(AuditEvent {
                 actor: name.as_str(),
@@ -250,9 +261,17 @@ impl Machine {
         self.access.credentials.values().filter(|credential| credential.is_valid(self.time))
     }
 
-    fn valid_credential_mut(&mut self, id: CredentialId) -> Option<&mut Credential> {
+    pub(super) fn valid_credential_mut(&mut self, id: CredentialId) -> Option<&mut Credential> {
         self.access.credentials.get_mut(&id).filter(|credential| credential.is_valid(self.time)).map(Arc::make_mut)
     }
+}
+
+/// Checks that a token may last this long, and returns the lifetime as text.
+pub(super) fn check_token_lifetime(lifetime: Duration) -> Result<Message, Rejection> {
+    if lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
+        return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(invalid_token_lifetime, format_lifetime(lifetime))));
+    }
+    Ok(format_lifetime(lifetime))
 }
 
 fn format_lifetime(lifetime: Duration) -> Message {

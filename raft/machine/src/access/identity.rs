@@ -43,7 +43,7 @@ impl Identity<'_> {
     pub fn auth_method(&self) -> String {
         match self.credential {
             None => "local".to_owned(),
-            Some(credential) if credential.is_session() => "password".to_owned(),
+            Some(credential) if credential.is_session() => self.user.map_or("password", User::login_method).to_owned(),
             Some(token) => format!("token {}", token.id()),
         }
     }

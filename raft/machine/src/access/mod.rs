@@ -9,9 +9,11 @@
 //! entry that revoked its token. This module sees no plaintext: passwords and tokens are stored as hashes, and secrets arrive encrypted. It
 //! trusts the nodes, so users, tokens and secrets can be set up only after the nodes authenticate each other.
 
+mod approval;
 mod authorize;
 mod credentials;
 mod identity;
+mod oidc;
 mod operation;
 mod presets;
 mod refusals;
@@ -19,11 +21,13 @@ mod secrets;
 mod users;
 mod warnings;
 
+pub use approval::APPROVAL_CODE_LEN;
 pub use credentials::{
     Credential, Digest, ENDED_CREDENTIALS_MAX, SESSION_IDLE_TIMEOUT, SESSION_LIFETIME_MAX, SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT,
     TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
 };
 pub use identity::{AuthenticatedCaller, Authentication, Identity};
+pub use oidc::{OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider};
 pub use operation::AccessOp;
 pub use refusals::{RefusalWindow, RefusedRequest};
 pub use secrets::{ENCRYPTED_LEN_MAX, SECRETS_MAX, Secret};
@@ -31,7 +35,7 @@ pub use users::{USERS_MAX, User};
 
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
-use labkeeper_model::access::CredentialId;
+use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::{ErrorCode, Message, Name, NodeId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,6 +59,9 @@ pub struct AccessState {
     pub authenticated_refusals: RefusalWindow,
     /// When the next alarm about an expiring token is raised or cleared.
     pub next_token_warning: Option<Timestamp>,
+    pub oidc_provider: Option<Arc<OidcProvider>>,
+    /// The grants of the provider's groups. Each group has at least one.
+    pub oidc_groups: BTreeMap<String, Vec<Grant>>,
 }
 
 impl AccessState {
@@ -72,6 +79,16 @@ pub enum AccessCommand {
         user: Name,
         /// The revision of the password that was verified.
         revision: u64,
+        /// The hash of the session's token.
+        digest: Digest,
+        /// The client's address.
+        from: String,
+    },
+    /// Starts a login session after the node has validated an ID token.
+    OidcLogin(Box<OidcLogin>),
+    /// Starts a login session for a program whose code a user has approved. The node has checked that the program has the code's secret.
+    ApprovedLogin {
+        code: String,
         /// The hash of the session's token.
         digest: Digest,
         /// The client's address.
@@ -111,6 +128,8 @@ impl Machine {
     pub(crate) fn access_command(&mut self, command: AccessCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         match command {
             AccessCommand::Login { user, revision, digest, from } => self.log_in(&user, revision, digest, &from, effects)?,
+            AccessCommand::OidcLogin(login) => self.log_in_with_oidc(*login, effects)?,
+            AccessCommand::ApprovedLogin { code, digest, from } => self.log_in_with_approval(&code, digest, &from, effects)?,
             AccessCommand::ReportUsed { ids } => ids.into_iter().for_each(|id| self.mark_used(id)),
             AccessCommand::ReportExposed { id, from } => self.mark_exposed(id, &from),
             AccessCommand::ReportRefused(refused) => self.count_refusal(&refused),

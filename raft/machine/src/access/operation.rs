@@ -1,13 +1,14 @@
 //! Operations on users, tokens, secrets and the authentication setting. Every operation that changes something is audited. Users, tokens
 //! and secrets can be set up, and authentication turned on, only after the nodes authenticate each other.
 
-use super::Digest;
+use super::{Digest, OidcProvider};
 use crate::audit::{AuditEvent, TARGET_LEN_MAX};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::{ErrorCode, Message, Name, msg};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An operation on users, tokens, secrets or the authentication setting. It needs an authenticated caller even on a site without
@@ -59,6 +60,12 @@ pub enum AccessOp {
     },
     /// Removes a secret.
     RemoveSecret { name: Name },
+    /// Sets or removes the OpenID Connect provider. Revokes the sessions and tokens of the users of any other issuer.
+    SetOidcProvider { provider: Option<Arc<OidcProvider>> },
+    /// Replaces the grants of one of the provider's groups. An empty list removes the group.
+    SetOidcGroup { group: String, grants: Vec<Grant> },
+    /// Lets the program that shows this code start a session of the caller.
+    ApproveLogin { code: String },
 }
 
 impl AccessOp {
@@ -76,6 +83,9 @@ impl AccessOp {
             Self::Revoke { id } => ("token", id.to_string(), "revoke"),
             Self::SetSecret { name, .. } => ("secret", name.to_string(), "set"),
             Self::RemoveSecret { name } => ("secret", name.to_string(), "remove"),
+            Self::SetOidcProvider { .. } => ("access", "oidc".to_owned(), "set"),
+            Self::SetOidcGroup { .. } => ("access", "oidc".to_owned(), "grant"),
+            Self::ApproveLogin { .. } => ("login", "program".to_owned(), "approve"),
         }
     }
 }
@@ -87,8 +97,14 @@ impl Machine {
     pub(crate) fn access_op(&mut self, op: AccessOp, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         let RequestOrigin { actor, reason, .. } = origin;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        let needs_secured_site =
-            matches!(op, AccessOp::EnableAuth | AccessOp::AddUser { .. } | AccessOp::CreateToken { .. } | AccessOp::SetSecret { .. });
+        let needs_secured_site = matches!(
+            op,
+            AccessOp::EnableAuth
+                | AccessOp::AddUser { .. }
+                | AccessOp::CreateToken { .. }
+                | AccessOp::SetSecret { .. }
+                | AccessOp::SetOidcProvider { .. }
+        );
         if needs_secured_site && !self.keys().is_secured() {
             return Err(Rejection::new(ErrorCode::NotSecured, msg!(secure_site_first)));
         }
@@ -109,19 +125,28 @@ impl Machine {
             AccessOp::Revoke { id } => self.revoke_credential(id),
             AccessOp::SetSecret { name, encrypted } => self.set_secret(name, encrypted, actor),
             AccessOp::RemoveSecret { name } => self.remove_secret(&name),
+            AccessOp::SetOidcProvider { provider } => self.set_oidc_provider(provider),
+            AccessOp::SetOidcGroup { group, grants } => self.set_oidc_group(group, grants),
+            AccessOp::ApproveLogin { code } => self.approve_login(code),
         };
         if let Some(detail) = change? {
             self.write_audit(AuditEvent { actor, action, target: &target, detail, reason });
-            if admins_before.is_some_and(|before| self.count_admins() < before) {
-                // A join code does not record who created it, and it gives access to all keys. So the unused codes are dropped whenever an
-                // admin or an admin credential goes away.
-                self.keys.invites.retain(|invite| invite.used_by.is_some());
+            if let Some(before) = admins_before {
+                self.drop_join_codes_if_fewer_admins(before);
             }
             effects.push(Effect::AccessChanged);
             self.update_token_alarms(effects);
             self.update_exposure_alarm(effects);
         }
         Ok(Reply::Done)
+    }
+
+    /// A join code does not record who created it, and it gives access to all keys. So the unused codes are dropped whenever an admin or an
+    /// admin credential goes away.
+    pub(super) fn drop_join_codes_if_fewer_admins(&mut self, admins_before: usize) {
+        if self.count_admins() < admins_before {
+            self.keys.invites.retain(|invite| invite.used_by.is_some());
+        }
     }
 
     /// Writes an audit entry for a permitted call that does not go through the log.

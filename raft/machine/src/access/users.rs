@@ -1,7 +1,7 @@
 //! User accounts: a name, grants, and the hash of a password.
 
-use super::check_capacity;
 use super::operation::ChangeResult;
+use super::{OidcAccount, check_capacity};
 use crate::Machine;
 use crate::audit::SYSTEM_ACTOR;
 use crate::reply::Rejection;
@@ -23,13 +23,22 @@ pub struct User {
     /// The password's hash, as a PHC string.
     pub password: Option<String>,
     /// The index of the log entry that set the password. No later password has the same revision, not even that of a new user with the same
-    /// name.
+    /// name. For a user of the OpenID Connect provider, it is the index of the last login.
     pub revision: u64,
     /// A disabled user cannot log in.
     pub disabled: bool,
-    /// The identity provider: `local` means the site itself.
+    /// The identity provider: `local` means the site itself. Any other value is the issuer of an OpenID Connect provider.
     pub source: String,
     pub created: Timestamp,
+    /// `None` for a local user.
+    pub oidc: Option<OidcAccount>,
+}
+
+impl User {
+    /// Returns how the user logs in, as the audit log shows it.
+    pub(super) const fn login_method(&self) -> &'static str {
+        if self.oidc.is_some() { "oidc" } else { "password" }
+    }
 }
 
 impl Machine {
@@ -41,12 +50,14 @@ impl Machine {
         check_len("the password's hash", password.as_deref().unwrap_or(""), HASH_LEN_MAX)?;
         self.check_grants(&grants, &[])?;
         let detail = msg!(user_added, describe_grants(&grants));
-        let user = User { grants, password, revision: self.applied, disabled: false, source: "local".to_owned(), created: self.time };
+        let user =
+            User { grants, password, revision: self.applied, disabled: false, source: "local".to_owned(), created: self.time, oidc: None };
         self.access.users.insert(name, Arc::new(user));
         Ok(Some(detail))
     }
 
     pub(super) fn set_grants(&mut self, name: &Name, grants: Vec<Grant>) -> ChangeResult {
+        self.check_local_user(name)?;
         self.check_grants(&grants, &self.user(name)?.grants)?;
         let user = self.user_mut(name)?;
         let before = std::mem::replace(&mut user.grants, grants);
@@ -54,6 +65,7 @@ impl Machine {
     }
 
     pub(super) fn set_password(&mut self, name: &Name, password: String) -> ChangeResult {
+        self.check_local_user(name)?;
         check_len("the password's hash", &password, HASH_LEN_MAX)?;
         let revision = self.applied;
         let caller_credential = self.audit_identity.as_ref().and_then(|identity| identity.credential);

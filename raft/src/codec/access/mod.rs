@@ -1,5 +1,6 @@
 //! Encodes and decodes the log commands for users, tokens and secrets. `state` handles their snapshot records.
 
+mod oidc;
 mod state;
 
 pub(super) use state::{state_from_wire, state_to_wire};
@@ -55,6 +56,10 @@ pub(super) fn op_to_wire(op: &AccessOp) -> Kind {
             Kind::SetSecret(v1::SetSecretRecord { name: name.to_string(), sealed: encrypted.clone() })
         }
         AccessOp::RemoveSecret { name } => Kind::RemoveSecret(name.to_string()),
+        AccessOp::SetOidcProvider { provider: Some(provider) } => Kind::SetOidcProvider(oidc::provider_to_wire(provider)),
+        AccessOp::SetOidcProvider { provider: None } => Kind::RemoveOidcProvider(true),
+        AccessOp::SetOidcGroup { group, grants } => Kind::SetOidcGroup(oidc::group_to_wire(group, grants)),
+        AccessOp::ApproveLogin { code } => Kind::ApproveLogin(code.clone()),
     }
 }
 
@@ -83,6 +88,10 @@ pub(super) fn op_from_wire(record: v1::AccessDeedRecord) -> Result<LogCommand, C
         Kind::Revoke(id) => AccessOp::Revoke { id: CredentialId(id) },
         Kind::SetSecret(set) => AccessOp::SetSecret { name: parse_name(&set.name)?, encrypted: set.sealed },
         Kind::RemoveSecret(secret) => AccessOp::RemoveSecret { name: parse_name(&secret)? },
+        Kind::SetOidcProvider(provider) => AccessOp::SetOidcProvider { provider: Some(oidc::provider_from_wire(provider)) },
+        Kind::RemoveOidcProvider(_) => AccessOp::SetOidcProvider { provider: None },
+        Kind::SetOidcGroup(group) => AccessOp::SetOidcGroup { grants: grants_from_wire(&group.grants)?, group: group.name },
+        Kind::ApproveLogin(code) => AccessOp::ApproveLogin { code },
     };
     Ok(Operation::Access(op).into_command(origin))
 }
@@ -96,6 +105,10 @@ pub(super) fn command_to_wire(command: &AccessCommand) -> v1::AccessCommandRecor
     let kind = match command.clone() {
         AccessCommand::Login { user, revision, digest, from } => {
             RecordKind::Login(v1::LoginRecord { person: user.to_string(), revision, digest: digest.to_vec(), from })
+        }
+        AccessCommand::OidcLogin(login) => RecordKind::OidcLogin(oidc::login_to_wire(*login)),
+        AccessCommand::ApprovedLogin { code, digest, from } => {
+            RecordKind::ApprovedLogin(v1::ApprovedLoginRecord { code, digest: digest.to_vec(), from })
         }
         AccessCommand::ReportUsed { ids } => RecordKind::Seen(v1::SeenRecord { ids: ids.iter().map(|id| id.0).collect() }),
         AccessCommand::ReportExposed { id, from } => RecordKind::Exposed(v1::ExposedRecord { id: id.0, from }),
@@ -113,6 +126,10 @@ pub(super) fn command_from_wire(record: v1::AccessCommandRecord) -> Result<Acces
     Ok(match required("access.kind", record.kind)? {
         RecordKind::Login(v1::LoginRecord { person, revision, digest: bytes, from }) => {
             AccessCommand::Login { user: name("login.person", &person)?, revision, digest: digest(&bytes)?, from }
+        }
+        RecordKind::OidcLogin(login) => AccessCommand::OidcLogin(Box::new(oidc::login_from_wire(login)?)),
+        RecordKind::ApprovedLogin(login) => {
+            AccessCommand::ApprovedLogin { code: login.code, digest: digest(&login.digest)?, from: login.from }
         }
         RecordKind::Seen(seen) => AccessCommand::ReportUsed { ids: seen.ids.into_iter().map(CredentialId).collect() },
         RecordKind::Exposed(exposed) => AccessCommand::ReportExposed { id: CredentialId(exposed.id), from: exposed.from },

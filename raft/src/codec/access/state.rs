@@ -1,6 +1,6 @@
 //! Encodes and decodes the snapshot records of users, tokens and secrets.
 
-use super::{digest, grants_from_wire, grants_to_wire};
+use super::{digest, grants_from_wire, grants_to_wire, oidc};
 use crate::codec::snapshot::convert_all;
 use labkeeper_machine::access::{AccessState, Credential, RefusalWindow, Secret, User};
 use labkeeper_model::access::CredentialId;
@@ -22,6 +22,8 @@ pub(in crate::codec) fn state_to_wire(access: &AccessState) -> Option<v1::Access
         strangers: window_to_wire(access.unauthenticated_refusals),
         proven: window_to_wire(access.authenticated_refusals),
         warning_unix_ns: access.next_token_warning.map(|time| time.0),
+        oidc_provider: access.oidc_provider.as_deref().map(oidc::provider_to_wire),
+        oidc_groups: access.oidc_groups.iter().map(|(name, grants)| oidc::group_to_wire(name, grants)).collect(),
     })
 }
 
@@ -38,11 +40,13 @@ pub(in crate::codec) fn state_from_wire(record: Option<v1::AccessStateRecord>) -
         unauthenticated_refusals: window_from_wire(record.strangers.unwrap_or_default()),
         authenticated_refusals: window_from_wire(record.proven.unwrap_or_default()),
         next_token_warning: record.warning_unix_ns.map(Timestamp),
+        oidc_provider: record.oidc_provider.map(oidc::provider_from_wire),
+        oidc_groups: convert_all(record.oidc_groups, oidc::group_from_wire)?,
     })
 }
 
 fn user_to_wire(name: &Name, user: &User) -> v1::PersonRecord {
-    let User { grants, password, revision, disabled, source, created } = user.clone();
+    let User { grants, password, revision, disabled, source, created, oidc: account } = user.clone();
     v1::PersonRecord {
         name: name.to_string(),
         grants: grants_to_wire(&grants),
@@ -51,13 +55,21 @@ fn user_to_wire(name: &Name, user: &User) -> v1::PersonRecord {
         disabled,
         source,
         created_unix_ns: created.0,
+        oidc: account.map(oidc::account_to_wire),
     }
 }
 
 fn user_from_wire(record: v1::PersonRecord) -> Result<(Name, Arc<User>), ConvertError> {
     let v1::PersonRecord { password, revision, disabled, source, created_unix_ns, .. } = record;
-    let user =
-        User { grants: grants_from_wire(&record.grants)?, password, revision, disabled, source, created: Timestamp(created_unix_ns) };
+    let user = User {
+        grants: grants_from_wire(&record.grants)?,
+        password,
+        revision,
+        disabled,
+        source,
+        created: Timestamp(created_unix_ns),
+        oidc: record.oidc.map(oidc::account_from_wire),
+    };
     Ok((name("people.name", &record.name)?, Arc::new(user)))
 }
 
@@ -73,6 +85,7 @@ fn credential_to_wire(credential: &Credential) -> v1::CredentialRecord {
         from: credential.from.clone(),
         exposed: credential.exposed,
         revoked_unix_ns: credential.revoked.map(|time| time.0),
+        approved_code: credential.approved_code.clone(),
     }
 }
 
@@ -88,6 +101,7 @@ fn credential_from_wire(record: v1::CredentialRecord) -> Result<(CredentialId, A
         from: record.from,
         exposed: record.exposed,
         revoked: record.revoked_unix_ns.map(Timestamp),
+        approved_code: record.approved_code,
     };
     Ok((credential.id(), Arc::new(credential)))
 }

@@ -151,7 +151,7 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         GetClusterStatus => request!(GetClusterStatusRequest { why: true }).query("why=true").succeeds(),
         // These return everything they have when the request is empty.
         GetSite | GetBackup | GetMetrics | GetTree | WatchTree | GetLogEnd | ListControl | ListInterlocks | ListNotices | ListPeople
-        | ListTokens | ListSecrets | WhoAmI | GetAccessStatus => Request::default().succeeds(),
+        | ListTokens | ListSecrets | GetOidc | WhoAmI | GetAccessStatus => Request::default().succeeds(),
 
         // The cost of the remaining calls grows only with the length of their texts. Many of them carry the text into the log.
         SetSetpoint => request!(SetSetpointRequest { id: id(), tag: tag(0), value: value(), reason: long_text() }),
@@ -247,11 +247,17 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         SetAccess => request!(SetAccessRequest { closed: true, reason: long_text() }),
         SetSecret => request!(SetSecretRequest { name: "test".into(), value: long_text() }),
         RemoveSecret => request!(RemoveSecretRequest { name: "test".into(), reason: long_text() }),
+        SetOidcProvider => request!(SetOidcProviderRequest { reason: long_text() }),
+        SetOidcGroup => request!(SetOidcGroupRequest { group: long_text() }),
+        StartOidcLogin => request!(StartOidcLoginRequest { redirect_uri: short_text() }),
+        FinishOidcLogin => request!(FinishOidcLoginRequest { code: short_text() }),
+        ApproveBrowserLogin => request!(ApproveBrowserLoginRequest { code: long_text() }),
+        PollBrowserLogin => request!(PollBrowserLoginRequest { secret: short_text() }),
         Admit => Request {
             message: v1::AdmitRequest { reach: vec!["a".into(); 5_000], ..Default::default() }.encode_to_vec(),
             ..Request::default()
         },
-        RenewSession | IssueTicket | Invite | FetchKeys | GetNodeState => Request::default(),
+        RenewSession | IssueTicket | StartBrowserLogin | Invite | FetchKeys | GetNodeState => Request::default(),
         InitCluster | Logout | Secure | Rekey => return None,
 
         // Only nodes may make these calls. A client is refused before its message is read.

@@ -62,6 +62,21 @@ messages! {
     secret_set() "set";
     secret_removed() "removed";
     user_enabled() "enabled";
+    no_oidc_provider() "the site has no OpenID Connect provider";
+    oidc_provider_set(issuer, client, scopes, name_claim, groups_claim, lifetime) "provider {issuer}, client {client}, scopes {scopes}, claims {name_claim} and {groups_claim}, tokens for at most {lifetime}";
+    oidc_provider_removed() "provider and groups removed";
+    oidc_provider_changed() "the site's provider was changed during the login";
+    oidc_groups() "groups with grants";
+    oidc_group_changed(group, before, after) "group {group}: {before} -> {after}";
+    unknown_oidc_group(group) "the group {group} has no grants; `labkeeper oidc show` lists the groups";
+    oidc_user_added(subject, issuer, grants) "added for the account {subject} at {issuer}: {grants}";
+    oidc_user_evicted() "removed to make room for a new user; the next login adds the user again";
+    user_is_of_provider(name) "{name} logs in through the OpenID Connect provider, so has no password here and gets grants only from groups";
+    token_outlasts_account(name, max) "a token of {name} may last at most {max}, because the user logs in through the OpenID Connect provider";
+    not_one_line(field) "{field} is empty or contains a control character";
+    login_approved() "approved the login of a program";
+    approval_needs_login(minutes) "only a user who has logged in within the last {minutes} minutes can approve a login: log in again";
+    approval_expired() "the approval has expired or was already used";
 
     // alarms
     alarm_never_occurred() "it has never occurred";

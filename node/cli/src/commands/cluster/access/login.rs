@@ -29,6 +29,9 @@ pub(crate) struct LoginArgs {
     /// Prompt for a token instead of a password
     #[arg(long, conflicts_with = "name")]
     token: bool,
+    /// Log in with your institute's account: prints a code to type into the web UI
+    #[arg(long, conflicts_with_all = ["name", "token"])]
+    browser: bool,
     /// Trust the site without a prompt if its CA has this fingerprint
     #[arg(long, value_name = "SHA256")]
     fingerprint: Option<String>,
@@ -60,6 +63,8 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         let token = trust::parse_token("the input", &prompt::read_single_line_secret("token")?)?;
         client.trust.token = Some(token.clone());
         (token, who_am_i(&client).await?)
+    } else if args.browser {
+        super::browser_login::begin_session(&client).await?
     } else {
         let last_user = stored.site_by_ca(&ca).or(stored.site_by_endpoint(endpoint)).and_then(|site| super::parse_name(&site.user).ok());
         begin_session(&client, args.name.or(last_user).unwrap_or_else(identity::user)).await?

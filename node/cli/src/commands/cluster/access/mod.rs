@@ -1,7 +1,9 @@
-//! The commands for authentication and permissions: `login`, `logout`, `whoami`, `user`, `token`, `secret` and `access`.
+//! The commands for authentication and permissions: `login`, `logout`, `whoami`, `user`, `token`, `secret`, `oidc` and `access`.
 
 pub(crate) mod authentication;
+mod browser_login;
 pub(crate) mod login;
+pub(crate) mod oidc;
 pub(crate) mod secret;
 pub(crate) mod token;
 pub(crate) mod user;

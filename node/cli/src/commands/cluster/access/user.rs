@@ -98,6 +98,7 @@ async fn list(client: &Client, output: Output) -> Result<(), CliError> {
     for v1::PersonStatus { name, grants, disabled, has_password, source } in users {
         let login = match (disabled, has_password) {
             (true, _) => "disabled",
+            (false, _) if source != "local" => "oidc",
             (false, true) => "password",
             (false, false) => "tokens only",
         };
@@ -135,6 +136,9 @@ async fn set_password(client: &mut Client, output: Output, user: Option<String>,
     let identity = prepare_confidential(client).await?;
     let no_user = || CliError::usage(ErrorCode::BadRequest, format!("{} has no password", identity.name), "specify a user");
     let name = user.or_else(|| parse_name(&identity.name).ok()).ok_or_else(no_user)?;
+    if name == identity.name && identity.proof == "oidc" {
+        return Err(CliError::usage(ErrorCode::BadRequest, format!("{name} has no password here"), "change it at your institute"));
+    }
     let needs_old = name == identity.name && (identity.proof == "password" || !identity.grants.iter().any(|grant| grant == "admin"));
     let old_password = if needs_old { prompt::read_secret(&format!("current password of {name}"))? } else { String::new() };
     let request = v1::SetPasswordRequest { name: name.clone(), password: prompt::new_password(&name)?, old_password, reason, id: new_id() };

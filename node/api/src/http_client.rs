@@ -1,14 +1,14 @@
-//! Sends one HTTP/1.1 request, directly or through a proxy. Each request uses a new connection, because notifications are rare and a pooled
+//! Sends one HTTP/1.1 request, directly or through a proxy. Each request uses a new connection, because requests are rare and a pooled
 //! connection may be dead.
 
-use crate::errors::describe_error;
-use axum::body::Body;
-use axum::http::header::{AUTHORIZATION, HOST, PROXY_AUTHORIZATION};
-use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderMap, HeaderValue, Request, Response, Uri};
+use crate::error::describe_error;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use futures::StreamExt as _;
+use http::header::{AUTHORIZATION, HOST, PROXY_AUTHORIZATION};
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -32,26 +32,29 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the body after the headers. It allows for a retransmission.
 const BODY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The size at which reading the body stops. Some chat services return the whole message, which has a few kilobytes.
-const BODY_BYTES_MAX: usize = 64 * 1024;
 
-pub(super) struct HttpClient {
+/// A client for servers outside the site.
+pub struct HttpClient {
     proxies: Matcher,
+    /// The size at which reading a response's body stops.
+    body_bytes_max: usize,
     /// Created on first use, because a host may have no CA certificates and need none.
     tls: OnceLock<Result<Arc<ClientConfig>, String>>,
 }
 
 impl HttpClient {
-    pub(super) fn new(proxies: Matcher) -> Self {
-        Self { proxies, tls: OnceLock::new() }
+    /// Creates a client that uses the proxies of the environment, and stops reading a response's body at `body_bytes_max`.
+    #[must_use]
+    pub fn new(body_bytes_max: usize) -> Self {
+        Self { proxies: Matcher::from_env(), body_bytes_max, tls: OnceLock::new() }
     }
 
-    /// Posts `body`. A login in the URL is sent by Basic authentication, unless `headers` has an `Authorization`. The response has as much
+    /// Sends a request. A login in the URL is sent by Basic authentication, unless `headers` has an `Authorization`. The response has as much
     /// of its body as arrived in time.
     ///
     /// # Errors
     /// Fails unless the server responds in time. The error message omits the URL, which may contain a secret.
-    pub(super) async fn post(&self, url: &str, mut headers: HeaderMap, body: Vec<u8>) -> Result<Response<Vec<u8>>, String> {
+    pub async fn send(&self, method: Method, url: &str, mut headers: HeaderMap, body: Vec<u8>) -> Result<Response<Vec<u8>>, String> {
         let invalid_url = || "the URL is invalid".to_owned();
         let (uri, login) = split_login(url).ok_or_else(invalid_url)?;
         let host = uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()).ok_or_else(invalid_url)?;
@@ -70,18 +73,18 @@ impl HttpClient {
             }
             _ => uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
         };
-        let mut request = Request::post(target).body(Body::from(body)).map_err(|_| invalid_url())?;
+        let mut request = Request::builder().method(method).uri(target).body(Full::from(body)).map_err(|_| invalid_url())?;
         *request.headers_mut() = headers;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let error_prefix = if proxy.is_some() { "through the proxy: " } else { "" };
         let timed_out = || format!("{error_prefix}no answer within {} s", REQUEST_TIMEOUT.as_secs());
         let stream = timeout_at(deadline, self.connect(uri, proxy)).await.map_err(|_| timed_out())?;
         let stream = stream.map_err(|reason| format!("{error_prefix}{reason}"))?;
-        let (mut sender, connection) = http1::handshake::<_, Body>(stream).await.map_err(describe_error)?;
+        let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(stream).await.map_err(describe_error)?;
         let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
         let response = timeout_at(deadline, sender.send_request(request)).await.map_err(|_| timed_out())?.map_err(describe_error)?;
         let (head, body) = response.into_parts();
-        let body = read_body(Body::new(body)).await;
+        let body = read_body(body, self.body_bytes_max).await;
         Ok(Response::from_parts(head, body))
     }
 
@@ -124,7 +127,8 @@ fn tls_config() -> Result<Arc<ClientConfig>, String> {
 }
 
 /// Returns the URL without its `user:password@`, and the `Authorization` header for that login. Returns `None` if the URL is invalid.
-pub(super) fn split_login(url: &str) -> Option<(Uri, Option<HeaderValue>)> {
+#[must_use]
+pub fn split_login(url: &str) -> Option<(Uri, Option<HeaderValue>)> {
     let uri: Uri = url.parse().ok()?;
     let scheme = uri.scheme_str().filter(|scheme| ["http", "https"].contains(scheme))?;
     let Some((login, host)) = uri.authority()?.as_str().rsplit_once('@') else { return Some((uri.clone(), None)) };
@@ -147,13 +151,12 @@ fn is_loopback(uri: &Uri) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-async fn read_body(body: Body) -> Vec<u8> {
+async fn read_body(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
     let deadline = Instant::now() + BODY_TIMEOUT;
-    let mut chunks = body.into_data_stream();
     let mut bytes = vec![];
-    while bytes.len() < BODY_BYTES_MAX {
-        let Ok(Some(Ok(chunk))) = timeout_at(deadline, chunks.next()).await else { break };
-        bytes.extend_from_slice(&chunk);
+    while bytes.len() < bytes_max {
+        let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else { break };
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
     }
     bytes
 }
@@ -190,8 +193,11 @@ mod tests {
     async fn login_in_the_url_is_sent_by_basic_authentication() {
         let (address, request) = server(OK).await;
         // The server is also configured as the proxy. A request through the proxy would name the whole URL.
-        let client = HttpClient::new(Matcher::builder().all(format!("http://{address}")).build());
-        let response = client.post(&format!("http://lab:word@{address}/alarms?a=1"), HeaderMap::new(), vec![]).await.expect("a response");
+        let client = HttpClient { proxies: Matcher::builder().all(format!("http://{address}")).build(), ..HttpClient::new(100) };
+        let response = client
+            .send(Method::POST, &format!("http://lab:word@{address}/alarms?a=1"), HeaderMap::new(), vec![])
+            .await
+            .expect("a response");
         assert_eq!(response.into_body(), b"ok");
         let request = request.await.expect("a request");
         assert!(request.starts_with("POST /alarms?a=1 HTTP/1.1\r\n"), "{request}");
@@ -202,8 +208,8 @@ mod tests {
     #[tokio::test]
     async fn proxy_receives_the_whole_url_and_its_own_login() {
         let (address, request) = server(OK).await;
-        let client = HttpClient::new(Matcher::builder().http(format!("http://lab:word@{address}")).build());
-        client.post("http://pager.invalid/alarms", HeaderMap::new(), vec![]).await.expect("a response");
+        let client = HttpClient { proxies: Matcher::builder().http(format!("http://lab:word@{address}")).build(), ..HttpClient::new(100) };
+        client.send(Method::POST, "http://pager.invalid/alarms", HeaderMap::new(), vec![]).await.expect("a response");
         let request = request.await.expect("a request");
         assert!(request.starts_with("POST http://pager.invalid/alarms HTTP/1.1\r\n"), "{request}");
         assert!(request.contains("\r\nproxy-authorization: Basic bGFiOndvcmQ=\r\n"), "{request}");
@@ -216,8 +222,9 @@ mod tests {
         let builder = builder.with_safe_default_protocol_versions().expect("protocol versions");
         let tls = builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
         let proxies = Matcher::builder().https(format!("http://{address}")).build();
-        let client = HttpClient { proxies, tls: OnceLock::from(Ok(Arc::new(tls))) };
-        let reason = client.post("https://ann:k3y@pager.invalid/k3y", HeaderMap::new(), vec![]).await.expect_err("the proxy refuses");
+        let client = HttpClient { proxies, body_bytes_max: 100, tls: OnceLock::from(Ok(Arc::new(tls))) };
+        let reason =
+            client.send(Method::POST, "https://ann:k3y@pager.invalid/k3y", HeaderMap::new(), vec![]).await.expect_err("the proxy refuses");
         assert!(reason.starts_with("through the proxy: "), "{reason}");
         assert_eq!(request.await.expect("a request"), "CONNECT pager.invalid:443 HTTP/1.1\r\nHost: pager.invalid:443\r\n\r\n");
     }

@@ -1,0 +1,40 @@
+//! `labkeeper login --browser`: prints a code, and waits until the user has approved it in the web UI. The browser may be on any machine.
+
+use crate::client::{Client, Retry};
+use crate::error::CliError;
+use crate::output::note;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::oidc_service_client::OidcServiceClient;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::Response;
+
+/// The time between two polls. The login is complete when the user has returned to the terminal.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the user has for the approval, in minutes. It allows for finding a second factor.
+const WAIT_MINUTES: u64 = 10;
+
+/// Returns the token of a new session, and its identity.
+pub(super) async fn begin_session(client: &Client) -> Result<(String, v1::WhoAmIResponse), CliError> {
+    let start = client.call(Retry::Idempotent, async |channel, _| {
+        OidcServiceClient::new(channel).start_browser_login(v1::StartBrowserLoginRequest {}).await.map(Response::into_inner)
+    });
+    let v1::StartBrowserLoginResponse { url, code, secret } = start.await?;
+    note(format!("open {url} in a browser, log in, and type the code {code}"));
+    note(format!("waiting for up to {WAIT_MINUTES} minutes"));
+    let request = v1::PollBrowserLoginRequest { secret };
+    let until = Instant::now() + Duration::from_secs(60 * WAIT_MINUTES);
+    while Instant::now() < until {
+        sleep(POLL_INTERVAL).await;
+        let poll = client.call(Retry::Idempotent, async |channel, _| {
+            OidcServiceClient::new(channel).poll_browser_login(request.clone()).await.map(Response::into_inner)
+        });
+        let session = poll.await?;
+        if !session.token.is_empty() {
+            return Ok((session.token, session.you.unwrap_or_default()));
+        }
+    }
+    let message = format!("the code {code} was not approved within {WAIT_MINUTES} minutes");
+    Err(CliError::failed_with(ErrorCode::OidcLoginRefused, message, "run the command again"))
+}
