@@ -9,7 +9,7 @@ use crate::link::Link;
 use crate::mqtt::BrokerAccess;
 use crate::variable::{BrowseRequest, Catalog, Login};
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, Fencing};
+use labkeeper_model::site::{DeviceSpec, Fencing, ServerOptions};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -84,14 +84,21 @@ impl Exploration {
             return Err(DriverError::permanent(format!("a second connection could disturb {name}; enter its tags without a probe")));
         }
         let options = &self.device.server;
-        let certificate = self.secret(options.certificate.as_ref()).await?;
+        let certificate = match &options.certificate {
+            Some(name) => self.secret(Some(name)).await?,
+            // A device gets the default only with its fingerprint, which this probe is to find. The site need not have that secret.
+            None if !options.is_unencrypted => {
+                self.secret(Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok().as_ref()).await.unwrap_or(None)
+            }
+            None => None,
+        };
         let password = self.secret(options.password.as_ref()).await?.unwrap_or_default();
         let request = BrowseRequest {
             driver: self.device.driver,
             link: self.link(),
             names: self.query.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect(),
             wait: self.device.timeout,
-            login: Login { options: labkeeper_model::site::ServerOptions::clone(options), certificate, password },
+            login: Login { options: ServerOptions::clone(options), certificate, password },
             progress: Box::new(|_| {}),
         };
         crate::browse(&request).await
