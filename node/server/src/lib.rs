@@ -7,7 +7,7 @@ pub mod grpc;
 mod handler;
 pub mod http;
 mod reauthorize;
-#[cfg(test)]
-mod reference_tests;
 mod rpc;
 mod table;
+
+pub use rpc::{Description, describe};

@@ -47,6 +47,27 @@ pub(crate) fn policy(call: Call) -> CallPolicy {
     }
 }
 
+/// What the table says about a call. Tests compare it with the `.proto` files, and write `proto/rights.json` from it.
+#[derive(Debug)]
+pub struct Description {
+    pub requirement: AccessRequirement,
+    /// The types of the request and the response, and whether the responses are a stream. `None` for a call between nodes.
+    pub signature: Option<(&'static str, &'static str, bool)>,
+    /// The HTTP routes, such as `GET /api/v1/tags`.
+    pub routes: Vec<String>,
+}
+
+/// Returns the row of a call without its handlers.
+#[must_use]
+pub fn describe(call: Call) -> Description {
+    let Rpc { needs, method, routes, .. } = Rpc::of(call);
+    Description {
+        requirement: needs.requirement.clone(),
+        signature: method.as_ref().map(|method| method.signature),
+        routes: routes.iter().map(|route| format!("{} {}", route.method, route.path)).collect(),
+    }
+}
+
 /// Starts the row of a call with one response.
 pub(crate) fn unary<H, R, Types, M>(needs: Needs, handler: H) -> Unary<H, R, Types>
 where

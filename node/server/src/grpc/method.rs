@@ -23,8 +23,7 @@ type Serve = dyn Fn(Arc<Services>, usize, http::Request<Body>) -> ResponseFuture
 
 pub(crate) struct Method {
     pub(super) serve: Box<Serve>,
-    /// The types of the request and the response, and whether the responses are a stream. A test compares them with the `.proto` files.
-    #[cfg_attr(not(test), expect(dead_code))]
+    /// See [`crate::Description::signature`].
     pub(crate) signature: (&'static str, &'static str, bool),
 }
 

@@ -24,7 +24,6 @@ tokio::task_local! {
 }
 
 pub(crate) struct Route {
-    #[cfg_attr(not(test), expect(dead_code))]
     pub(crate) method: Method,
     pub(crate) path: &'static str,
     handler: MethodRouter<HttpState>,

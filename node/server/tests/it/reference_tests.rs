@@ -1,7 +1,9 @@
-use crate::rpc::{Rpc, policy};
+//! Compares the table of calls with the `.proto` files and with `proto/rights.json`.
+
 use labkeeper_api::auth::AccessRequirement;
 use labkeeper_model::access::{AccessTarget, Permission, Role};
 use labkeeper_proto::{Call, DESCRIPTORS};
+use labkeeper_server::{Description, describe};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
@@ -19,10 +21,10 @@ fn every_handler_has_the_messages_of_its_call() {
         let is_between_nodes = ["RaftService", "PeerService"].contains(&service.name());
         for method in &service.method {
             let call = Call::at(&format!("/labkeeper.v1.{}/{}", service.name(), method.name())).expect("a call");
-            assert_eq!(policy(call).requirement == AccessRequirement::Node, is_between_nodes, "the permission of {call:?}");
+            let Description { requirement, signature, .. } = describe(call);
+            assert_eq!(requirement == AccessRequirement::Node, is_between_nodes, "the permission of {call:?}");
             let declared = (short_name(method.input_type()), short_name(method.output_type()), method.server_streaming());
-            let served = Rpc::of(call).method.as_ref().map(|method| method.signature);
-            let served = served.map(|(request, response, is_streaming)| (short_name(request), short_name(response), is_streaming));
+            let served = signature.map(|(request, response, is_streaming)| (short_name(request), short_name(response), is_streaming));
             assert_eq!(served, (!is_between_nodes).then_some(declared), "the handler of {call:?} differs from the .proto file");
         }
     }
@@ -34,7 +36,8 @@ fn role_line(role: Role) -> String {
 }
 
 fn call_line(call: Call) -> String {
-    let needs = match policy(call).requirement {
+    let Description { requirement, routes, .. } = describe(call);
+    let needs = match requirement {
         AccessRequirement::Public => r#""nothing""#.to_owned(),
         AccessRequirement::Authenticated => r#""name""#.to_owned(),
         AccessRequirement::Node => r#""node""#.to_owned(),
@@ -42,7 +45,6 @@ fn call_line(call: Call) -> String {
         AccessRequirement::Permission(Permission::View, _) => r#""view", "on": "anywhere""#.to_owned(),
         AccessRequirement::Permission(permission, _) => format!(r#""{permission}", "on": "target""#),
     };
-    let routes: Vec<_> = Rpc::of(call).routes.iter().map(|route| format!("{} {}", route.method, route.path)).collect();
     let routes = if routes.is_empty() { String::new() } else { format!(r#", "routes": {routes:?}"#) };
     format!(r#"    "{}": {{ "needs": {needs}{routes} }}"#, call.name())
 }
