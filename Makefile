@@ -30,7 +30,6 @@ PROFILE = $(if $(WRITE),dist,release)
 OPTIMISED = $(CURDIR)/target/$(PROFILE)/labkeeper
 # The targets that measure the node build it with one command, so that none of them replaces the binary of another.
 RELEASE = cargo build --profile $(PROFILE) --features require-ui -p labkeeper
-PACKAGED := target/package-build/dist/labkeeper
 
 .PHONY: check test-long timing released lint-rust lint-ui lint-python doc-tests python-package browser-setup look-alike docs docs-tools
 .PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
@@ -54,20 +53,27 @@ docs: docs-tools ## build the manual with its search and the Python API referenc
 docs-tools:
 	@$(STEP) "manual: tools" scripts/setup-python.sh target/manual-tools scripts/manual/requirements.txt
 
-package: ui docs ## build the .deb, tarball and container image into target/package
+package: ui docs ## build the .deb, tarball and container image into target/package; TARGET=x86-64 or TARGET=aarch64 selects the processor
 	@$(STEP) "release build" scripts/package/build.sh
-	@$(STEP) "build the packages" scripts/package/all.sh $(PACKAGED) target/manual target/package
+	@$(STEP) "build the packages" scripts/package/all.sh target/manual target/package
 
+NATIVE_PACKAGE = target/package/*_$$(dpkg --print-architecture)
 package-test: ## test the packages: the .deb on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
 	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
 	@$(STEP) "lintian" lintian --allow-root --fail-on error,warning target/package/*.deb
-	@$(STEP) ".deb" tests/deploy/deb.sh target/package/*.deb
-	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py target/package/*.oci.tar
-	@mkdir -p target/unpacked && tar -C target/unpacked --strip-components=1 -xf target/package/*.tar.gz
+	@$(STEP) ".deb" tests/deploy/deb.sh $(NATIVE_PACKAGE).deb
+	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py $(NATIVE_PACKAGE).oci.tar
+	@mkdir -p target/unpacked && tar -C target/unpacked --strip-components=1 -xf $(NATIVE_PACKAGE).tar.gz
 	@$(STEP) "tarball" tests/deploy/demo.sh target/unpacked/bin
 	@$(STEP) "manual in the tarball" tests/deploy/manual.sh target/unpacked/share/doc/labkeeper/html
 	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml
 	@$(STEP) "Ansible" ansible-playbook --syntax-check deploy/ansible/site.yml
+
+.PHONY: target-test
+target-test: ui ## run the packaged programs for x86-64 and aarch64 on glibc 2.28, alone and in one site (needs micromamba)
+	@$(STEP) "release build, x86-64" env TARGET=x86-64 scripts/package/build.sh
+	@$(STEP) "release build, aarch64" env TARGET=aarch64 scripts/package/build.sh
+	@$(STEP) "targets" tests/deploy/targets.sh $(TEST) --test system -- --ignored targets:: --test-threads 1
 
 package-again: ## check that the packages are reproducible from another folder, and that `cargo install --git` works (needs root)
 	@$(STEP) "reproducible build" tests/deploy/twice.sh
@@ -255,11 +261,10 @@ python-bench: ui python-package ## benchmark the Python client against grpcio, a
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
-wheel: ui docs ## build the Python package and the wheel with the program into python/dist
+wheel: ui docs ## build the Python package and the wheel with the program into python/dist; takes TARGET like `make package`
 	@$(STEP) "release build" scripts/package/build.sh
 	@rm -f python/dist/labkeeper*.whl
-	@python3 scripts/package/sbom.py $$($(PACKAGED) --version | cut -d' ' -f2) >target/labkeeper.cdx.json
-	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py $(PACKAGED) target/labkeeper.cdx.json target/manual python/dist
+	@$(STEP) "wheel of the program" scripts/package/wheel.sh target/manual python/dist
 	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python
 
 wheel-test: wheel python-package ## install both wheels in an empty virtual environment, and get a value from the demo

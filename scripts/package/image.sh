@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the container image as an OCI archive. It contains the binary and this machine's libc, and no shell. The build needs no
+# Builds the container image as an OCI archive. It contains the binary and Debian's libc, and no shell. The build needs no
 # container engine or base image. Called by all.sh.
 # Usage: image.sh PREFIX SCRATCH FILE
 set -euo pipefail
@@ -9,10 +9,12 @@ type=application/vnd.oci.image
 
 install -D "$prefix/bin/labkeeper" "$root/usr/bin/labkeeper"
 install -D -m 644 -t "$root/usr/share/doc/labkeeper" "$prefix"/share/doc/labkeeper/{LICENSE-*,*.gz}
-for library in $(ldd "$prefix/bin/labkeeper" | grep -o '/[^ ]*'); do
-    install -D "$library" "$root$library"
+# The loader lists the libraries that it finds, like `ldd`.
+loader=$(readelf --program-headers "$prefix/bin/labkeeper" | grep -oP 'interpreter: \K[^]]+')
+for library in $($EMULATOR "$LIBRARIES$loader" --list "$prefix/bin/labkeeper" | grep -oP '=> \K/\S+' | grep -v /ld-linux) "$loader"; do
+    install -D "$LIBRARIES$library" "$root$library"
 done
-cp -rL --parents /usr/share/doc/{libc6,libgcc-s1,ca-certificates}/copyright "$root"
+cp -rL --parents /usr/share/doc/{libc6,ca-certificates}/copyright "$root"
 cp -r --parents /usr/share/zoneinfo "$root"
 # Debian's CA certificates, without any that were added locally.
 awk 1 /usr/share/ca-certificates/mozilla/*.crt | install -D -m 644 /dev/stdin "$root/etc/ssl/certs/ca-certificates.crt"

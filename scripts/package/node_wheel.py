@@ -1,16 +1,16 @@
 """Packs a built program and the manual into the wheel `labkeeper-node`, and prints the wheel's path.
 
-The output is reproducible for the same inputs.
+The output is reproducible for the same inputs. $EMULATOR is the command that runs a program for another architecture.
 Usage: node_wheel.py PROGRAM SBOM MANUAL DIRECTORY
 """
 
 import base64
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
-import tempfile
 import zipfile
 from pathlib import Path
 
@@ -48,12 +48,10 @@ def platform_tag(headers: str, target: str) -> str:
 
 
 def pack(program: Path, sbom: Path, manual: Path, directory: Path, compression: int = zipfile.ZIP_DEFLATED) -> Path:
-    build = json.loads(subprocess.check_output([program.absolute(), "--version", "--json"]))
+    build = json.loads(subprocess.check_output([*os.environ.get("EMULATOR", "").split(), program.absolute(), "--version", "--json"]))
     tag = "py3-none-" + platform_tag(subprocess.check_output(["objdump", "-p", program], text=True), build["target"])
     name = f"labkeeper_node-{build['version']}"
-    with tempfile.TemporaryDirectory() as scratch:
-        subprocess.run(["strip", "-o", f"{scratch}/labkeeper", program], check=True)
-        stripped = Path(scratch, "labkeeper").read_bytes()
+    binary = program.read_bytes()
     info = {
         "METADATA": METADATA.format(version=build["version"]).encode(),
         "WHEEL": f"Wheel-Version: 1.0\nGenerator: labkeeper\nRoot-Is-Purelib: false\nTag: {tag}\n".encode(),
@@ -66,7 +64,7 @@ def pack(program: Path, sbom: Path, manual: Path, directory: Path, compression: 
     pages = sorted(path for path in manual.rglob("*") if path.is_file())
     files = {
         "labkeeper_node/__init__.py": (ROOT / "python/node/labkeeper_node/__init__.py").read_bytes(),
-        "labkeeper_node/labkeeper": stripped,
+        "labkeeper_node/labkeeper": binary,
         # pip installs these below the environment's own folder.
         **{f"{name}.data/data/share/doc/labkeeper/html/{path.relative_to(manual)}": path.read_bytes() for path in pages},
         **{f"{name}.dist-info/{path}": content for path, content in info.items()},
@@ -78,7 +76,7 @@ def pack(program: Path, sbom: Path, manual: Path, directory: Path, compression: 
     with zipfile.ZipFile(wheel, "w") as archive:
         for path, content in files.items():
             entry = zipfile.ZipInfo(path)
-            entry.external_attr = (0o100755 if content is stripped else 0o100644) << 16
+            entry.external_attr = (0o100755 if content is binary else 0o100644) << 16
             archive.writestr(entry, content, compression)
     return wheel
 

@@ -1,6 +1,7 @@
 """Prints a CycloneDX SBOM of the binary and the web UI, from the lock files. It has no timestamp or serial number."""
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,8 +13,9 @@ Library = tuple[str, str, str, str]
 
 
 def crates() -> Iterator[Library]:
-    """Yields the third-party crates that are linked into the binary on this platform."""
+    """Yields the third-party crates that are linked into the binary for $RUST_TARGET, or for this machine."""
     tree = ["cargo", "tree", "--locked", "-p", "labkeeper", "-e", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}|{l}|"]
+    tree += ["--target", os.environ["RUST_TARGET"]] if "RUST_TARGET" in os.environ else []
     for line in subprocess.check_output(tree, text=True).splitlines():
         package, licence, _ = line.split("|")
         name, version = package.split()[:2]

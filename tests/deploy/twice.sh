@@ -5,5 +5,5 @@ cd "$(dirname "$0")/../.."
 other=$(mktemp -d)
 git clone -q . "$other"
 make -C "$other" package
-diff target/package/SHA256SUMS "$other/target/package/SHA256SUMS" || { echo "the rebuilt packages are in $other" >&2; exit 1; }
+env -C target/package sha256sum --check "$other/target/package/SHA256SUMS" || { echo "the rebuilt packages are in $other" >&2; exit 1; }
 rm -rf "$other"
