@@ -18,6 +18,7 @@ inputs:
       - ../proto/labkeeper/v1/interlock.proto
       - ../proto/labkeeper/v1/live.proto
       - ../proto/labkeeper/v1/logbook.proto
+      - ../proto/labkeeper/v1/oidc.proto
       - ../proto/labkeeper/v1/outage.proto
       - ../proto/labkeeper/v1/site_edit.proto
       - ../proto/labkeeper/v1/preset.proto

@@ -1,7 +1,8 @@
 // Adapter for the browser's APIs. This is the only module that uses real clocks, storage and sockets.
 
+import { type PendingLogin, REDIRECT_PAGE } from './access/oidc';
 import type { Socket, SocketEnv } from './live/sockets';
-import { baseOf } from './view/route';
+import { baseOf, routeOf } from './view/route';
 
 const PEERS_KEY = 'peers';
 
@@ -26,6 +27,10 @@ export interface Tab {
   listen(listener: (message: TabMessage) => void): void;
   /** Returns the login ticket that the tab was opened with, and removes it from the URL. */
   takeTicket(): string | undefined;
+  /** Keeps a login while the tab shows the provider's pages. */
+  keepLogin(pending: PendingLogin): void;
+  /** If the provider has sent the tab back, returns its reply and the kept login, and restores the URL at which the login began. */
+  takeLogin(): { query: URLSearchParams; pending: PendingLogin | undefined } | undefined;
   /** Navigates to another URL. */
   go(url: string): void;
 }
@@ -75,7 +80,8 @@ export function createBrowser(window: Window & typeof globalThis): Browser {
 
 function createTab({ location, history }: Window): Tab {
   // Two sites can be served under different paths of one proxy.
-  const name = `token ${baseOf(location.href)}`;
+  const base = baseOf(location.href);
+  const [name, loginName] = [`token ${base}`, `login ${base}`];
   const channel = new BroadcastChannel(name);
   return {
     token: () => read(name, 'sessionStorage') ?? '',
@@ -86,6 +92,15 @@ function createTab({ location, history }: Window): Tab {
       const [address, ticket] = location.href.split('#ticket=');
       if (ticket) history.replaceState(null, '', address);
       return ticket;
+    },
+    keepLogin: (pending) => write(loginName, JSON.stringify(pending), 'sessionStorage'),
+    takeLogin() {
+      if (routeOf(location.href).page !== REDIRECT_PAGE) return undefined;
+      const [query, kept] = [new URLSearchParams(location.search), read(loginName, 'sessionStorage')];
+      const pending = kept ? (JSON.parse(kept) as PendingLogin) : undefined;
+      write(loginName, '', 'sessionStorage');
+      history.replaceState(null, '', pending?.address ?? `${base}/`);
+      return { query, pending };
     },
     go: (url) => location.assign(url),
   };

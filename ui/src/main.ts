@@ -14,6 +14,8 @@ for (const icon of document.querySelectorAll<HTMLLinkElement>('link[rel=icon]'))
 async function start() {
   const page = new AppState(createBrowser(window));
   await Promise.all([page.access.init(), loadFonts()]);
+  // A login through the provider returns to the page at which it began.
+  page.address.follow();
   // Timers are throttled in a hidden tab and stop while a laptop sleeps. These events signal that the UI must catch up.
   document.addEventListener('visibilitychange', () => document.visibilityState === 'visible' && page.wake());
   for (const event of ['online', 'pageshow']) window.addEventListener(event, page.wake);

@@ -1,16 +1,17 @@
 // The authentication state of this tab: the user, their permissions and the session's expiry.
 //
-//   locked --password, token, ticket, another tab--> logged in --logout, or the site reports that the session ended--> locked
+//   locked --password, provider, token, ticket, another tab--> logged in --logout, or the site reports that the session ended--> locked
 //
 // A site without authentication never locks the UI. While locked, the UI sends only `WhoAmI`, because every denied request would be audited.
 // A denial from one node does not lock the UI, since that node may lag. The UI checks with the site first, starting with the leader.
 
+import { readReply } from '../access/oidc';
 import { type Call, denialReason } from '../access/permissions';
 import { describeError } from '../api/client';
 import type { AuthApi } from '../api/auth';
 import { Refusal } from '../api/nodes';
 import type { Browser } from '../browser';
-import type { WhoAmIResponse } from '../gen/labkeeper/v1/access_pb.js';
+import type { LoginResponse, WhoAmIResponse } from '../gen/labkeeper/v1/access_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import type { Site } from '../gen/labkeeper/v1/site_pb.js';
 import { baseOf, routeOf } from '../view/route';
@@ -25,7 +26,7 @@ const KIOSK_TOKEN_KEY = 'wall';
 
 /** Access to the rest of the UI's state. */
 export interface AccessDeps {
-  auth(): Pick<AuthApi, 'whoAmI' | 'logIn' | 'logOut' | 'renew'>;
+  auth(): Pick<AuthApi, 'whoAmI' | 'logIn' | 'logOut' | 'renew' | 'startOidcLogin' | 'finishOidcLogin'>;
   site(): Site | undefined;
   /** Called when the token changes, or the UI is locked or unlocked. */
   onchange(): void;
@@ -42,10 +43,12 @@ export class Access implements StatePart {
   user = $state.raw<string>();
   /** Why the UI is locked, if there is a reason other than not having logged in. */
   lockReason = $state.raw('');
+  /** Why the last login through the OpenID Connect provider has failed. It is shown even if an earlier session still works. */
+  oidcError = $state.raw('');
 
   /** The authenticated user name, or an empty string. */
   readonly name = $derived(this.me?.name ?? '');
-  readonly isSession = $derived(this.me?.proof === 'password');
+  readonly isSession = $derived(this.me?.proof === 'password' || this.me?.proof === 'oidc');
   /** Whether this is the remote view, which has only values, alarms and part of the cluster status. */
   readonly isRemote = $derived(this.me?.remoteView === true);
 
@@ -61,14 +64,20 @@ export class Access implements StatePart {
   /** Determines the user. Must finish before any other request. */
   async init(): Promise<void> {
     const { tab } = this.browser;
-    const ticket = tab.takeTicket();
+    const base = baseOf(this.browser.address());
+    const [ticket, returned] = [tab.takeTicket(), tab.takeLogin()];
     this.token = tab.token() || (this.isKiosk && this.browser.load(KIOSK_TOKEN_KEY)) || '';
     tab.listen(({ has, left }) => {
       if (left === this.token) this.leave();
       else if (has && !this.token) this.useToken(has).catch(() => {});
       else if (has === '' && this.name) tab.broadcast({ has: this.token });
     });
-    if (ticket) await this.logIn({ ticket }, baseOf(this.browser.address())).catch(this.showError);
+    if (ticket) await this.logIn({ ticket }, base).catch(this.showError);
+    try {
+      if (returned) this.beginSession(await this.deps.auth().finishOidcLogin(base, readReply(returned.query, returned.pending)));
+    } catch (error) {
+      this.showOidcError(error);
+    }
     await this.check();
     if (!this.token) tab.broadcast({ has: '' });
     if (!this.isLocked) this.user ??= '';
@@ -76,10 +85,16 @@ export class Access implements StatePart {
 
   /** Logs in. Throws if the site rejects the credential. */
   async logIn(...credential: Parameters<AuthApi['logIn']>): Promise<void> {
-    const { token, you } = await this.deps.auth().logIn(...credential);
-    this.renewedAt = this.browser.now();
-    this.update(token, you);
-    this.browser.tab.broadcast({ has: token });
+    this.beginSession(await this.deps.auth().logIn(...credential));
+  }
+
+  /** Leaves for the provider's login page. `init` finishes the login when the tab returns. `base` is the address of this web UI. */
+  async startOidcLogin(base: string): Promise<void> {
+    this.oidcError = '';
+    const started = await this.deps.auth().startOidcLogin(base).catch(this.showOidcError);
+    if (!started) return;
+    this.browser.tab.keepLogin({ secret: started.secret, address: this.browser.address() });
+    this.browser.tab.go(started.url);
   }
 
   /** Authenticates with a token. Throws if the site rejects it. */
@@ -160,6 +175,17 @@ export class Access implements StatePart {
     // An expired credential needs no remedy, because the login form is shown below the message.
     this.lockReason = error instanceof Refusal && error.status === 401 ? message : `${message} ${remedy}`;
   };
+
+  private showOidcError = (error: unknown): void => {
+    const { code, message, remedy } = describeError(error);
+    this.oidcError = error instanceof Refusal ? `${code} ${message}\n${remedy}` : message;
+  };
+
+  private beginSession({ token, you }: LoginResponse): void {
+    this.renewedAt = this.browser.now();
+    this.update(token, you);
+    this.browser.tab.broadcast({ has: token });
+  }
 
   private leave(): void {
     this.forget();

@@ -19,7 +19,16 @@ async function setup(address = `${LEADER}/`) {
     if (!response) throw new TypeError('refused');
     return new Response(JSON.stringify(response[1]), { status: response[0] });
   }) as typeof globalThis.fetch;
-  const tab = { token: () => 'lk_s_1', saveToken() {}, broadcast() {}, listen() {}, takeTicket: () => undefined, go() {} };
+  const tab = {
+    token: () => 'lk_s_1',
+    saveToken() {},
+    broadcast() {},
+    listen() {},
+    takeTicket: () => undefined,
+    keepLogin() {},
+    takeLogin: () => undefined,
+    go() {},
+  };
   const access: Access = new Access(
     {
       tab,

@@ -1,6 +1,7 @@
 <!-- The layout around every page, and the global keyboard shortcuts. -->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
+  import Approve from './access/Approve.svelte';
   import Login from './access/Login.svelte';
   import AlarmLine from './AlarmLine.svelte';
   import BrowserTab from './BrowserTab.svelte';
@@ -111,7 +112,11 @@
       <CriticalAlert {page} />
     </div>
   {/if}{/key}
-{#if isLocked || isLoginOpen}<Login {page} onclose={() => (isLoginOpen = false)} />{/if}
+{#if isLocked || isLoginOpen || page.access.oidcError}
+  <Login {page} onclose={() => ([isLoginOpen, page.access.oidcError] = [false, ''])} />
+{:else if page.address.route.page === 'approve'}
+  <Approve {page} onlogin={() => (isLoginOpen = true)} />
+{/if}
 <Help {pages} pageKeys={current.keys ?? []} bind:this={help} />
 <UserDialog {page} bind:this={userDialog} onhelp={() => help?.open()} onlogin={() => (isLoginOpen = true)} />
 {#if !isRemote}

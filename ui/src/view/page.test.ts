@@ -63,7 +63,16 @@ class FakeBrowser implements Browser {
   };
   every = (_: number, run: () => void) => void this.tickers.push(run);
   nextFrame = (run: () => void) => void this.frames.push(run);
-  tab = { token: () => '', saveToken() {}, broadcast() {}, listen() {}, takeTicket: () => undefined, go() {} };
+  tab = {
+    token: () => '',
+    saveToken() {},
+    broadcast() {},
+    listen() {},
+    takeTicket: () => undefined,
+    keepLogin() {},
+    takeLogin: () => undefined,
+    go() {},
+  };
   savePeers = () => {};
   play = () => true;
 

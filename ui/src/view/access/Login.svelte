@@ -12,6 +12,7 @@
   let dialog: HTMLDialogElement;
   let isShown = $state(false);
   let hasToken = $state(false);
+  let isLeaving = $state(false);
 
   const { access } = $derived(page);
   const { me } = $derived(access);
@@ -28,6 +29,12 @@
       : access.logIn({ name: field('name').trim(), password: field('password') }));
     onclose();
   }
+
+  async function logInAtProvider() {
+    isLeaving = true;
+    await access.startOidcLogin(page.base);
+    isLeaving = false;
+  }
 </script>
 
 <dialog
@@ -39,12 +46,18 @@
 >
   <h1>{me?.siteName || 'Labkeeper'} <span class="quiet">{me?.node}</span></h1>
   {#if access.lockReason}<p class="why" role="status">{access.lockReason}</p>{/if}
+  {#if access.oidcError}<p class="why" role="alert">{access.oidcError}</p>{/if}
   {#if access.isLocked && access.user !== undefined}<p>
-      <b>Values and alarms are not updated until you log in.</b> What you typed is kept.
+      <b>Values and alarms are not updated until you log in.</b> What you typed is kept{me?.oidcLabel &&
+        `, unless you log in with ${me.oidcLabel}`}.
     </p>{/if}
   {#if !isSecureUrl(page.base)}
     <p>Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/">Open this page over HTTPS</a>.</p>
   {:else if isShown}
+    {#if me?.oidcLabel && !access.isRemote}
+      <button class="primary" disabled={isLeaving} onclick={logInAtProvider}>Log in with {me.oidcLabel}</button>
+      <p class="quiet small">Or with an account of this site:</p>
+    {/if}
     {#key hasToken}
       <Form title="Log in" {fields} {send}>
         {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}>With a {hasToken ? 'password' : 'token'}</button
@@ -89,5 +102,6 @@
   .why {
     padding-left: 8px;
     border-left: 4px solid var(--p2);
+    white-space: pre-line;
   }
 </style>

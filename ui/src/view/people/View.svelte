@@ -18,7 +18,7 @@
   import InfoTable from '../parts/InfoTable.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Panel from '../parts/Panel.svelte';
-  import { ADD, OWN_PASSWORD, revokeForm, tokenForm, type FormSpec, userForms } from './forms';
+  import { ADD, ADD_GROUP, groupForms, OWN_PASSWORD, revokeForm, tokenForm, type FormSpec, userForms } from './forms';
 
   let { page }: { page: AppState } = $props();
 
@@ -28,6 +28,7 @@
 
   const { access, client, timer } = untrack(() => page);
   const users = new Query(client.auth.listUsers, timer, EVERY_MS);
+  const groups = new Query(client.auth.listGroups, timer, EVERY_MS);
   const tokens = new Query(client.auth.listTokens, timer, EVERY_MS);
 
   let form = $state.raw<FormSpec>();
@@ -36,8 +37,10 @@
 
   const grants = $derived(access.me?.grants ?? []);
   const isAdmin = $derived(!denialReason(grants, 'ListPeople', []));
+  const provider = $derived(isAdmin ? access.me?.oidcLabel : '');
   // Reload whenever a form closes.
   $effect(() => (isAdmin && !form ? users.start() : undefined));
+  $effect(() => (provider && !form ? groups.start() : undefined));
   $effect(() => (form ? undefined : tokens.start()));
 
   async function send(field: (name: string) => string) {
@@ -79,7 +82,9 @@
             {#snippet cells(user)}
               <th scope="row">{user.name}</th>
               <td data-head="Grants">{user.grants.join(', ')}</td>
-              <td data-head="Login">{user.disabled ? 'disabled' : user.hasPassword ? 'password' : 'tokens only'}</td>
+              <td data-head="Login"
+                >{user.disabled ? 'disabled' : user.source !== 'local' ? 'oidc' : user.hasPassword ? 'password' : 'tokens only'}</td
+              >
               <td data-head="Actions">{@render buttons(userForms(user, access.isSession && user.name === access.name))}</td>
             {/snippet}
           </InfoTable>
@@ -88,8 +93,24 @@
     {:else}
       <p>You have: {grants.join(', ')}. Only an admin can see other users.</p>
     {/if}
-    {@render buttons([isAdmin && ADD, access.isSession && OWN_PASSWORD])}
+    {@render buttons([isAdmin && ADD, access.me?.proof === 'password' && OWN_PASSWORD])}
   </Panel>
+  {#if provider}
+    <Panel title="Groups of {provider}">
+      <QueryResult query={groups} subject="The list of groups">
+        {#snippet children(rows)}
+          <InfoTable label="Groups" heads={['Group', 'Grants', 'Actions']} {rows} idOf={({ name }) => name}>
+            {#snippet cells(group)}
+              <th scope="row">{group.name}</th>
+              <td data-head="Grants">{group.grants.join(', ')}</td>
+              <td data-head="Actions">{@render buttons(groupForms(group))}</td>
+            {/snippet}
+          </InfoTable>
+        {/snippet}
+      </QueryResult>
+      {@render buttons([ADD_GROUP])}
+    </Panel>
+  {/if}
   <Panel title="Tokens and sessions">
     <QueryResult query={tokens} subject="The list of tokens">
       {#snippet children(rows)}

@@ -4,6 +4,7 @@ import { parseNumber } from '../../format/parse-number';
 import type { AuthApi } from '../../api/auth';
 import { Refusal } from '../../api/nodes';
 import type { PersonStatus, TokenStatus } from '../../gen/labkeeper/v1/access_pb.js';
+import type { OidcGroup } from '../../gen/labkeeper/v1/oidc_pb.js';
 import { type Field, NAME, PASSWORD } from '../access/Form.svelte';
 import { DAY } from '../windows';
 
@@ -53,8 +54,9 @@ export const OWN_PASSWORD = form(
   (auth, field, common) => auth.setPassword({ ...common, oldPassword: field('password'), password: passwordOf(field) }),
 );
 
-export function userForms({ name, grants, disabled }: PersonStatus, isOwnSession: boolean): FormSpec[] {
-  return [
+export function userForms({ name, grants, disabled, source }: PersonStatus, isOwnSession: boolean): FormSpec[] {
+  const isLocal = source === 'local';
+  const localForms = [
     form('Change grants', `of ${name}`, ROLES_NOTE, [{ ...GRANTS, value: grants.join(', ') }], (auth, field, common) =>
       auth.changeUser({ ...common, name, grants: grantsOf(field) }),
     ),
@@ -66,10 +68,33 @@ export function userForms({ name, grants, disabled }: PersonStatus, isOwnSession
       (auth, field, common) =>
         auth.setPassword({ ...common, name, oldPassword: isOwnSession ? field('password') : '', password: passwordOf(field) }),
     ),
+  ];
+  const removalNote = isLocal
+    ? REVOCATION_NOTE
+    : `${REVOCATION_NOTE} The next login adds the user again. To prevent that, disable the user.`;
+  return [
+    ...(isLocal ? localForms : []),
     form(disabled ? 'Enable' : 'Disable', name, disabled ? '' : REVOCATION_NOTE, [], (auth, _, common) =>
       auth.changeUser({ ...common, name, disabled: !disabled }),
     ),
-    form('Remove', name, REVOCATION_NOTE, [], (auth, _, common) => auth.removeUser({ ...common, name })),
+    form('Remove', name, removalNote, [], (auth, _, common) => auth.removeUser({ ...common, name })),
+  ];
+}
+
+export const ADD_GROUP = form(
+  'Add a group',
+  '',
+  `Write the group exactly as the provider does. Its members get the grants at their next login. ${ROLES_NOTE}`,
+  [{ name: 'group', label: 'Group' }, GRANTS],
+  (auth, field, common) => auth.setGroup({ ...common, group: field('group').trim(), grants: grantsOf(field) }),
+);
+
+export function groupForms({ name: group, grants }: OidcGroup): FormSpec[] {
+  return [
+    form('Change grants', `of ${group}`, ROLES_NOTE, [{ ...GRANTS, value: grants.join(', ') }], (auth, field, common) =>
+      auth.setGroup({ ...common, group, grants: grantsOf(field) }),
+    ),
+    form('Remove', group, 'Its members lose these grants at once.', [], (auth, _, common) => auth.setGroup({ ...common, group })),
   ];
 }
 
