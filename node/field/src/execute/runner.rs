@@ -48,6 +48,8 @@ pub struct Runner {
     /// Makes a planned stop of the device wait for this command.
     _job: tokio::sync::watch::Receiver<bool>,
     is_stop: bool,
+    /// Whether the job was started only to end its command. It has skipped its turn, so it must not write even if the clock steps back.
+    is_overdue: bool,
     /// `None` unless the command is a ramp that has read its device.
     pub(super) position: Mutex<Option<RampPosition>>,
 }
@@ -55,12 +57,13 @@ pub struct Runner {
 impl Runner {
     /// Creates a runner. Returns `None` if the command's device has no bus in this segment, or is stopping.
     #[must_use]
-    pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>) -> Option<Self> {
+    pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>, is_overdue: bool) -> Option<Self> {
         let (device, tag) = (Name::new(record.tag.device()).ok()?, Name::new(record.tag.tag()).ok()?);
         let handle = segment.bus_of(&device)?.clone();
         let is_stop = segment.context.cluster.read(|machine| machine.is_stop(&record));
         let _job = segment.register_job(&device)?;
-        Some(Self { segment, record, handle, device, tag, _job, is_stop, position: Mutex::new(None) }).filter(|runner| !runner.must_end())
+        Some(Self { segment, record, handle, device, tag, _job, is_stop, is_overdue, position: Mutex::new(None) })
+            .filter(|runner| !runner.must_end())
     }
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
@@ -309,8 +312,11 @@ impl Runner {
         value: Value,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
     ) -> impl Fn() -> Result<(), String> + Send + 'static {
-        let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
+        let (segment, record, is_overdue) = (Arc::clone(&self.segment), Arc::clone(&self.record), self.is_overdue);
         move || {
+            if is_overdue {
+                return Err("the deadline has passed".into());
+            }
             if let Some((_, reason)) = segment.overrides.refusal(&record.tag, &value, record.log_index) {
                 return Err(reason);
             }

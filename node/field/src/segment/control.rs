@@ -334,20 +334,22 @@ impl Control {
     /// Starts a job for each executable command that has none.
     fn start_jobs(&mut self) {
         let segment = Arc::clone(&self.segment);
-        let executable = segment.context.cluster.read(|machine| {
+        let executable: Vec<_> = segment.context.cluster.read(|machine| {
             // A command that was accepted under a newer configuration must not be sent with this one.
             if !Arc::ptr_eq(machine.site(), &segment.site) {
                 return vec![];
             }
             let has_job = |id: &CommandId| self.started.get(id).is_some_and(|running| running.is_some() || !self.interrupted.contains(id));
+            let (now, inherited_for) = (clock::now(), self.inherited_at.elapsed());
             let is_overdue = |record: &TagCommand| {
                 let is_inherited = self.interrupted.contains(&record.id) || record.log_index <= self.inherited_until;
-                assignment::is_overdue(machine, record, clock::now(), is_inherited.then(|| self.inherited_at.elapsed()))
+                assignment::is_overdue(machine, record, now, is_inherited.then_some(inherited_for))
             };
-            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job, is_overdue)
+            let commands = assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job, is_overdue);
+            commands.into_iter().map(|(record, verification)| (is_overdue(&record), record, verification)).collect()
         });
-        for (record, verification) in executable {
-            let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record)) else { continue };
+        for (is_overdue, record, verification) in executable {
+            let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue) else { continue };
             let is_inherited = self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
             let Some(execution) = Execution::for_command(&segment, &record, verification, is_inherited) else {
                 continue;
