@@ -29,17 +29,12 @@ BACKLOG_BYTES_MAX = 16 << 20
 
 class Settings:
     def __init__(self, endpoints: Endpoints, actor: str | None, token: str | None, ca: File | None) -> None:
-        configured = _default_endpoints() if endpoints is None else endpoints
-        self.endpoints = [
-            _endpoint(text) for text in (configured.split(",") if isinstance(configured, str) else configured) if text.strip()
-        ]
-        if not self.endpoints:
-            raise ValueError("no endpoints given: pass a list like 'lab-a:7600,lab-b:7600'")
+        self.endpoints = parse_endpoints(endpoints)
         self.actor = actor or _whoami()
         self._may_use_stored_token = token is None
-        self.token = _validate_token(_token() if token is None else token)
+        self.token = validate_token(_token() if token is None else token)
         ca = ca or os.environ.get("LABKEEPER_CA_FILE")
-        self.tls = _tls_context(_read(ca), ca) if ca else None
+        self.tls = tls_context(_read(ca), ca) if ca else None
         self._adopt(_stored_credentials(self.endpoints, fall_back_to_sole=any(map(self.token_denial, self.endpoints))))
         for endpoint in self.endpoints:
             if denial := self.token_denial(endpoint):
@@ -58,15 +53,23 @@ class Settings:
         if not stored:
             return
         # TLS is set first, so that another thread never sees the token without TLS.
-        self.tls = self.tls or _tls_context(stored.get("ca", ""), "credentials.toml")
+        self.tls = self.tls or tls_context(stored.get("ca", ""), "credentials.toml")
         if self._may_use_stored_token:
-            self.token = self.token or _validate_token(stored.get("token", ""))
+            self.token = self.token or validate_token(stored.get("token", ""))
 
     def token_denial(self, endpoint: str) -> str:
         """Returns why this endpoint must not be called, or an empty string if it may."""
         if self.token and self.tls is None and not re.fullmatch(r"localhost|::1|127(\.\d+){3}", address(endpoint)[0]):
             return f"the token would go to {endpoint} without TLS: run `labkeeper login`, or set ca= or LABKEEPER_CA_FILE to its ca.crt"
         return ""
+
+
+def parse_endpoints(endpoints: Endpoints) -> list[str]:
+    configured = _default_endpoints() if endpoints is None else endpoints
+    parsed = [_endpoint(text) for text in (configured.split(",") if isinstance(configured, str) else configured) if text.strip()]
+    if not parsed:
+        raise ValueError("no endpoints given: pass a list like 'lab-a:7600,lab-b:7600'")
+    return parsed
 
 
 def _default_endpoints() -> str:
@@ -99,7 +102,7 @@ def _token() -> str:
         raise OSError(error.errno, f"LABKEEPER_TOKEN_FILE: {error.strerror}; to pass the token itself, use LABKEEPER_TOKEN") from None
 
 
-def _validate_token(token: str) -> str:
+def validate_token(token: str) -> str:
     if isinstance(token, os.PathLike) or (not token.strip().startswith("lk_") and ("/" in token or os.path.isfile(token))):
         # The message omits the argument, because it may be a secret after all.
         raise ValueError("the token looks like a file name: pass token=Path(FILE).read_text(), or set LABKEEPER_TOKEN_FILE to the file")
@@ -108,22 +111,31 @@ def _validate_token(token: str) -> str:
     return token.strip()
 
 
-def _stored_credentials(endpoints: list[str], *, fall_back_to_sole: bool) -> dict[str, Any]:
-    """Returns the CLI's stored credentials for the site of these endpoints. `fall_back_to_sole` falls back to the only stored site."""
-    config = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    path = os.environ.get("LABKEEPER_CREDENTIALS") or os.path.join(config, "labkeeper", "credentials.toml")
+def credentials_path() -> str:
+    config = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser(os.path.join("~", ".config"))
+    return os.environ.get("LABKEEPER_CREDENTIALS") or os.path.join(config, "labkeeper", "credentials.toml")
+
+
+def stored_sites() -> list[dict[str, Any]]:
+    """Returns the entries of the file that a login writes."""
+    path = credentials_path()
     if not os.path.exists(path):
-        return {}
+        return []
     if os.name == "posix" and os.stat(path).st_mode & 0o077:
         raise PermissionError(f"{path} is accessible to other users: chmod 600 it, and revoke the tokens in it")
     import tomllib
 
     try:
-        sites = tomllib.loads(_read(path)).get("site", [])
-        fallback = sites[0] if fall_back_to_sole and len(sites) == 1 else {}
-        return next((site for site in sites if set(site.get("endpoints", ())) & set(endpoints)), fallback)
-    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        return [site | {"endpoints": list(map(str, site.get("endpoints", ())))} for site in tomllib.loads(_read(path)).get("site", [])]
+    except (ValueError, TypeError, AttributeError) as error:
         raise ValueError(f"{path} cannot be read ({error}): remove it, and run `labkeeper login` again") from None
+
+
+def _stored_credentials(endpoints: list[str], *, fall_back_to_sole: bool) -> dict[str, Any]:
+    """Returns the stored credentials for the site of these endpoints. `fall_back_to_sole` falls back to the only stored site."""
+    sites = stored_sites()
+    fallback = sites[0] if fall_back_to_sole and len(sites) == 1 else {}
+    return next((site for site in sites if set(site["endpoints"]) & set(endpoints)), fallback)
 
 
 def _read(path: File) -> str:
@@ -131,7 +143,7 @@ def _read(path: File) -> str:
         return file.read()
 
 
-def _tls_context(pem: str, source: File) -> ssl.SSLContext:
+def tls_context(pem: str, source: File) -> ssl.SSLContext:
     import ssl
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import argparse
-import codecs
 import contextlib
 import json
 import logging
+import re
 import shlex
 import shutil
 import sys
@@ -19,13 +19,17 @@ from pathlib import Path
 
 from .._dev import handover
 from .._dev.folder import Device
+from .._output import escape_unencodable_output
+from .._settings import parse_endpoints
 from .._time import seconds
-from . import _address, _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
+from ..errors import LabError
+from . import _address, _boot, _check, _deploy, _host, _host_pairing, _install, _lock, _new, _paired_hosts, _remote, _site_file, _wrap
 from ._code import Code, check_settings, is_program
-from ._host import Host
+from ._host_state import LEVEL_WITH_ID, Claim, HostFiles
 from ._keys import parse_setting
 from ._port import ConfigError
 from ._script import Script, open_code
+from ._site_api import SiteApi
 from ._twin import TwinServer
 from .bench import Bench, Crashed
 
@@ -74,17 +78,11 @@ def check(args: argparse.Namespace) -> None:
         sys.exit(not _check.check(bench, may_write=args.write, is_own=bench._link.kind != "tcp"))
 
 
-def _decode(raw: bytes) -> tuple[str, str]:
-    """Returns the text of a site file, and its encoding."""
-    encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
-    return raw.decode(encoding), encoding
-
-
 def _with_device(args: argparse.Namespace, code: Code, raw: bytes, installed_tags: InstalledTags) -> tuple[bytes, list[str]]:
     """Returns the content of a site file with the device and its tags, and a report."""
     name = args.site or "the site"
     try:
-        text, encoding = _decode(raw)
+        text, encoding = _deploy.decode_site_file(raw)
         site = tomllib.loads(text)
         old = dict(site.get("devices", {}).get(args.device, {}))
     except (ValueError, AttributeError, TypeError) as error:
@@ -158,14 +156,43 @@ def tags(args: argparse.Namespace) -> None:
     _update_file(args, Code(args.dir), args.site.resolve(), partial(_remote.installed_tags, [None], _remote.Options()))
 
 
-def _with_link_packages(args: argparse.Namespace, code: Code, cli: _deploy.Cli) -> Code:
-    """Adds the packages that the device's link needs to the project."""
-    link = args.link
+def _link_of(args: argparse.Namespace, site: _deploy.Site) -> str:
+    """Returns the link that the device will have, or an empty text if it is not known."""
+    if args.link:
+        return _address.normalize(args.link)
     # `_with_device` reports a site file that cannot be read.
-    with contextlib.suppress(ValueError, LookupError, TypeError, _deploy.DeployFailed):
-        if not link:
-            site = _decode(args.site.read_bytes())[0] if args.site else cli.query("site", "show")
-            link = str(tomllib.loads(site)["devices"][args.device]["link"])
+    with contextlib.suppress(ValueError, LookupError, TypeError):
+        text = _deploy.decode_site_file(args.site.read_bytes())[0] if args.site else site.show()
+        return str(tomllib.loads(text)["devices"][args.device]["link"])
+    return ""
+
+
+def _site_api(args: argparse.Namespace) -> SiteApi:
+    return SiteApi(args.endpoint, args.timeout, args.actor)
+
+
+def _site(args: argparse.Namespace) -> _deploy.Site:
+    if not (program := args.program or shutil.which("labkeeper")):
+        return _site_api(args)
+    client = {"--endpoint": args.endpoint, "--timeout": args.timeout, "--as": args.actor}
+    return _deploy.Cli([program, *(f"{option}={value}" for option, value in client.items() if value)])
+
+
+def _paired_host(args: argparse.Namespace, site: _deploy.Site, link: str) -> _paired_hosts.PairedHost | None:
+    """Returns the device's driver host, if it has one that is paired."""
+    address = link.removeprefix("host://")
+    if address == link or any(0 < (node.get("level") or 0) < LEVEL_WITH_ID for node in site.nodes().values()):
+        return None
+    if isinstance(site, _deploy.Cli) and (args.endpoint or "").endswith(".sock"):
+        if re.search(r"(?m)^host\.", site.query("secret", "ls")):
+            raise ConfigError("a paired driver host cannot be reached through admin.sock; log in, and pass --endpoint HOST:PORT")
+        return None
+    api = _site_api(args)
+    return _paired_hosts.PairedHost(api, address) if _paired_hosts.pairing_secret(api, address) else None
+
+
+def _with_link_packages(code: Code, link: str) -> Code:
+    """Adds the packages that the device's link needs to the project."""
     if not link or not (added := _address.add_requirements(code.folder, link)):
         return code
     print(f"the link needs {' and '.join(added)}, so the driver now depends on that", flush=True)
@@ -173,49 +200,56 @@ def _with_link_packages(args: argparse.Namespace, code: Code, cli: _deploy.Cli) 
 
 
 def deploy(args: argparse.Namespace) -> None:
-    """Lock the dependencies, install the driver on every node over SSH, and apply its device to the site"""
+    """Lock the dependencies, install the driver on every node over SSH or on its paired host, and apply its device to the site"""
     code = Code(args.dir)
     args.device = args.device or code.module
     if needed := [name for name in code.left_out() if code.mentions(name)]:
         raise ConfigError(f"the code mentions {', '.join(needed)}, which would not be installed; move it away, or {_data_remedy(needed)}")
     _warn_about_left_out_files(code)
-    client = {"--endpoint": args.endpoint, "--timeout": args.timeout, "--as": args.actor}
-    cli = _deploy.Cli([args.program, *(f"{option}={value}" for option, value in client.items() if value)])
     handover.check_is_other_site(args.original, args.endpoint)
-    targets = _deploy.destinations(cli.nodes(), dict(args.ssh), args.skip)
+    site = _site(args)
+    link = _link_of(args, site)
+    paired = _paired_host(args, site, link)
+    targets = {} if paired else _deploy.destinations(site.nodes(), dict(args.ssh), args.skip)
     options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
-    installed_tags = cache(partial(_remote.installed_tags, list(dict.fromkeys(targets.values())), options))
-    code = _with_link_packages(args, code, cli)
+    installed_tags = cache(
+        paired.installed_tags if paired else partial(_remote.installed_tags, [*dict.fromkeys(targets.values())], options)
+    )
+    code = _with_link_packages(code, link)
     _lock.lock(code, args.wheels, upgrade=args.upgrade)
     digest = code.digest()
     with tempfile.TemporaryDirectory() as scratch:
         file = args.site.resolve() if args.site else Path(scratch, "site.toml")
         if not args.site:
-            cli.save_site(file)
+            site.save_site(file)
         # Find mistakes in the device before the installation, which can take minutes.
         with _new_version(file, _with_device(args, code, file.read_bytes(), installed_tags)[0]) as planned:
-            cli.query("site", "plan", planned)
-            device = tomllib.loads(_decode(planned.read_bytes())[0])["devices"][args.device]
+            site.check(planned)
+            device = tomllib.loads(_deploy.decode_site_file(planned.read_bytes())[0])["devices"][args.device]
         cls, link = code.load(device["class"]), device["link"]
         if not link.startswith("host://"):
             check_settings(cls, device.get("settings", {}))
         handover.check_is_released(args.original, link)
         if not args.fail_run:
-            _deploy.check_no_run_fails(cli, args.device, cls, digest)
-        _deploy.install_everywhere(code, targets, options, args.wheels)
+            _deploy.check_no_run_fails(site, args.device, cls, digest)
+        if paired:
+            paired.install(code, cls.__name__, args.wheels, again=args.again)
+        else:
+            _deploy.install_everywhere(code, targets, options, args.wheels)
         if code.digest() != digest:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
-        _deploy.await_reports(cli, list(targets), digest)
-        print(", ".join(f"{name} has it" for name in targets), flush=True)
+        _deploy.await_reports(site, list(targets), digest)
+        print("the driver host has it" if paired else ", ".join(f"{name} has it" for name in targets), flush=True)
         if not args.fail_run:  # A run may have started during the installation.
-            _deploy.check_no_run_fails(cli, args.device, cls, digest)
+            _deploy.check_no_run_fails(site, args.device, cls, digest)
         # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
-        flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
+        version = None if args.site else site.save_site(file)
         _update_file(args, code, file, installed_tags)
         # A change of the active configuration may undo an edit in the browser. Version 0.3 has neither such edits nor the flag.
-        if not args.site and json.loads(cli.query("site", "plan", file, "--json")).get("undone_edits"):
-            flags.append("--overwrite")
-        cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}")
+        overwrite = not args.site and site.undoes_browser_edits(file)
+        site.apply(file, args.reason or f"deploy {code.title}", version, yes=args.yes or not args.site, overwrite=overwrite)
+    if link.startswith("host://") and not paired:
+        print("warning: the driver host is not paired, so it did not get the code; copy the code there, and restart it", file=sys.stderr)
     for note in handover.forget(args.original, link):
         print(note)
     if not args.site:
@@ -231,11 +265,64 @@ def install(args: argparse.Namespace) -> None:
 
 def host(args: argparse.Namespace) -> None:
     """Run the driver on this computer for the node that owns its device"""
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
-    code = Code(args.dir)
-    with Host(code, code.load(args.class_name).__name__, dict(args.set), args.listen, args.state) as server:
-        print(f"{code.title} ({code.digest()}) is at host://{server.address}", flush=True)
-        server.serve_forever()
+    files = HostFiles(args.state)
+    files.prepare()
+    _host.log_to(_host.log_file(files.log))
+    try:
+        # A paired host gets its code from `deploy`.
+        needs_no_code = files.read_pairing() and args.dir == Path(".") and not Path("pyproject.toml").exists()
+        code = None if needs_no_code else Code(args.dir)
+        local = (code, code.load(args.class_name).__name__) if code else None
+        server = _host.Host(local, dict(args.set), args.listen, files)
+    except Exception as error:
+        # Nobody sees the terminal of a host that has started at boot.
+        _host.log.error("cannot start: %s", error, exc_info=not isinstance(error, ConfigError))
+        raise
+    _host.log_to(logging.StreamHandler())
+    with server:
+        if not args.at_boot:
+            _host.log.info("listening at %s, %s", server.address, "paired" if files.read_pairing() else "not paired")
+            print(f"{f'{code.title} ({code.digest()})' if code else 'the paired host'} is at host://{server.address}", flush=True)
+            server.serve_forever()
+    command = [sys.executable, "-P", "-m", "labkeeper.driver", *(word for word in args.words if word != "--at-boot")]
+    undo = _boot.register(f"labkeeper-host-{server.server_address[1]}", command)
+    print(f"the host starts now and at each boot, and logs to {files.log}; to undo this, run:\n  {undo}")
+
+
+def invite(args: argparse.Namespace) -> None:
+    """Create a code with which one driver host can pair with the site"""
+    print(_paired_hosts.invite(_site_api(args), _host_address(args.address), args.lifetime))
+
+
+def join(args: argparse.Namespace) -> None:
+    """Pair the driver host on this computer with the site that created the code"""
+    try:
+        endpoints = parse_endpoints(args.to)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    address = _host_pairing.join(HostFiles(args.state), args.code, endpoints)
+    print(f"paired; the site expects `driver host --state {args.state}` at {address}")
+
+
+def unpair(args: argparse.Namespace) -> None:
+    """End the site's pairing with a driver host"""
+    _paired_hosts.unpair(_site_api(args), _host_address(args.address))
+    print("unpaired; the host refuses this site until it is paired again, or until `driver reset` is run on its computer")
+
+
+def reset(args: argparse.Namespace) -> None:
+    """Make the driver host on this computer forget its site, its pairing and its epoch"""
+    files = HostFiles(args.state)
+    files.read_claim()  # Another file must not be overwritten.
+    if not files.state.exists() and not files.read_pairing():
+        raise ConfigError(f"{args.state} does not exist; pass the --state of the driver host")
+    files.pairing.unlink(missing_ok=True)
+    files.write_claim(Claim())
+    print("reset; the host will stay with the next site that uses it")
+
+
+def _host_address(text: str) -> str:
+    return _address.normalize(f"host://{text.removeprefix('host://')}").removeprefix("host://")
 
 
 def twin(args: argparse.Namespace) -> None:
@@ -292,19 +379,36 @@ def _add_deploy_options(parser: argparse.ArgumentParser) -> None:
     add("--python", metavar="PATH", help="the Python on the nodes' hosts (default: python3; on this host, the Python of this command)")
     add("--into", metavar="DIR", help="the nodes' [drivers] dir (default: LABKEEPER_DRIVERS there, or /opt/labkeeper/drivers)")
     add("--skip", action="append", default=[], metavar="NODE", help="leave out a node, which then cannot own the segment")
-    add("--endpoint", metavar="HOST:PORT", help="as for other commands")
-    add("--timeout", metavar="DURATION", help="as for other commands")
-    add("--as", dest="actor", metavar="NAME", help="as for other commands")
-    add("--program", default="labkeeper", help=argparse.SUPPRESS)
+    add("--program", help=argparse.SUPPRESS)
+
+
+def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser]) -> None:
+    for command in (host, join, reset):
+        state_help = "the file that stores the host's site and epoch; FILE.d holds its pairing, its deployed code and its log"
+        parsers[command].add_argument("--state", type=Path, required=True, metavar="FILE", help=state_help)
+    parsers[host].add_argument("--at-boot", action="store_true", help="run this host in the background, now and after each boot")
+    for command in (invite, unpair):
+        parsers[command].add_argument("address", metavar="HOST:PORT", help="the host's address, as in the device's link")
+    parsers[invite].add_argument("--for", dest="lifetime", type=seconds, default="1h", metavar="DURATION", help="default and maximum: 1h")
+    parsers[join].add_argument("code", metavar="CODE", help="from `driver invite`")
+    parsers[join].add_argument("--to", required=True, metavar="HOST:PORT", help="any node of the site")
+    for command in (deploy, invite, unpair):
+        parsers[command].add_argument("--endpoint", metavar="HOST:PORT", help="as for other commands")
+        parsers[command].add_argument("--timeout", metavar="DURATION", help="as for other commands")
+        parsers[command].add_argument("--as", dest="actor", metavar="NAME", help="as for other commands")
 
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="labkeeper driver", description="Create, test, configure and install Python drivers")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     parsers: dict[Callable[..., None], argparse.ArgumentParser] = {}
-    for command in (new, wrap, run, check, deploy, tags, install, host, twin):
-        parsers[command] = commands.add_parser(command.__name__, help=command.__doc__, description=command.__doc__)
+    for command in (new, wrap, run, check, deploy, tags, install, host, invite, join, unpair, reset, twin):
+        # `--at-boot` is removed from the registered command, so it must not be abbreviated.
+        about = command.__doc__
+        parsers[command] = commands.add_parser(command.__name__, help=about, description=about, allow_abbrev=command is not host)
         parsers[command].set_defaults(command=command)
+        if command in (invite, join, unpair, reset):
+            continue
         if command is wrap:
             parsers[command].add_argument("source", metavar="LIBRARY:MODULE.CLASS", help="such as pymeasure:keithley.Keithley2400")
         parsers[command].add_argument(
@@ -348,7 +452,7 @@ def _parser() -> argparse.ArgumentParser:
         parsers[command].add_argument("--again", action="store_true", help="reinstall, for example after an upgrade of Python or labkeeper")
     _add_wrap_options(parsers[wrap])
     _add_deploy_options(parsers[deploy])
-    parsers[host].add_argument("--state", type=Path, required=True, metavar="FILE", help="the file that stores the newest epoch")
+    _add_host_options(parsers)
     return parser
 
 
@@ -360,18 +464,20 @@ def _project_of(file: Path) -> Path:
     return code.write_project()
 
 
-def main() -> None:
-    args = _parser().parse_args()
+def main(words: list[str] | None = None) -> None:
+    escape_unencodable_output()
+    words = sys.argv[1:] if words is None else words
+    args = _parser().parse_args(words)
     try:
-        args.original = args.dir
-        if args.command not in (new, wrap) and (args.dir.is_file() or args.dir.suffix == ".py"):
+        args.words, args.original = words, getattr(args, "dir", None)
+        if args.original and args.command not in (new, wrap) and (args.dir.is_file() or args.dir.suffix == ".py"):
             args.dir = _project_of(args.dir)
         args.command(args)
     except KeyboardInterrupt:
         sys.exit(130)
-    except (ConfigError, OSError, Crashed, _deploy.DeployFailed) as error:
+    except (ConfigError, OSError, Crashed, _deploy.DeployFailed, LabError) as error:
         print(f"labkeeper driver {args.command.__name__}: {error}", file=sys.stderr)
-        sys.exit(1 if isinstance(error, Crashed | _deploy.DeployFailed) else 2)
+        sys.exit(1 if isinstance(error, Crashed | _deploy.DeployFailed | LabError) else 2)
     except ModuleNotFoundError as error:
         print(f"labkeeper driver {args.command.__name__}: {error}; install the driver's dependencies for {sys.executable}", file=sys.stderr)
         sys.exit(2)

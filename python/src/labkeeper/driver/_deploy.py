@@ -1,11 +1,12 @@
 """`driver deploy`: installs a driver on every node, and then applies its device to the site.
 
-The site is changed last, so a failure leaves it as it was, and the command can be repeated. All requests to the site go through the
-`labkeeper` program, which has the user's credentials and parses site.toml.
+The site is changed last, so a failure leaves it as it was, and the command can be repeated. Requests to the site go through the
+`labkeeper` program if there is one, because it also works with older nodes and with admin.sock. Otherwise they go through `_site_api`.
 """
 
 from __future__ import annotations
 
+import codecs
 import json
 import re
 import subprocess
@@ -13,6 +14,7 @@ import tempfile
 import threading
 import time
 import tomllib
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -33,7 +35,47 @@ class DeployFailed(Exception):
     """A node or the site has refused the deployment."""
 
 
-class Cli:
+def decode_site_file(raw: bytes) -> tuple[str, str]:
+    """Returns the text of a site file, and its encoding."""
+    encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
+    return raw.decode(encoding), encoding
+
+
+class Site(ABC):
+    """The requests that a deployment makes."""
+
+    @abstractmethod
+    def nodes(self) -> dict[str, Any]:
+        """Returns the nodes by name, with the keys of `cluster status --json`."""
+
+    @abstractmethod
+    def show(self) -> str:
+        """Returns the active configuration, after a comment with its version."""
+
+    @abstractmethod
+    def setpoint(self, tag: str) -> object:
+        """Returns the committed setpoint of a tag, or None."""
+
+    @abstractmethod
+    def check(self, file: Path) -> None:
+        """Raises if the file is invalid."""
+
+    @abstractmethod
+    def undoes_browser_edits(self, file: Path) -> bool: ...
+
+    @abstractmethod
+    def apply(self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool) -> None:
+        """Does the same as `site apply` with these options."""
+
+    def save_site(self, file: Path, new_name: str = "lab") -> str:
+        """Writes the active configuration to a file, and returns its version. A site without one gets an empty one with this name."""
+        text = self.show()
+        version = re.match(r"# version (\d+)", text)
+        file.write_text(text if version else f"[site]\nname = {json.dumps(new_name, ensure_ascii=False)}\n", "utf-8")
+        return version[1] if version else "0"
+
+
+class Cli(Site):
     """Runs the `labkeeper` program."""
 
     def __init__(self, words: list[str]) -> None:
@@ -56,12 +98,22 @@ class Cli:
     def nodes(self) -> dict[str, Any]:
         return {node["name"]: node for node in json.loads(self.query("cluster", "status", "--why", "--json"))["nodes"]}
 
-    def save_site(self, file: Path, new_name: str = "lab") -> str:
-        """Writes the active configuration to a file, and returns its version. A site without one gets an empty one with this name."""
-        text = self.query("site", "show")
-        version = re.match(r"# version (\d+)", text)
-        file.write_text(text if version else f"[site]\nname = {json.dumps(new_name, ensure_ascii=False)}\n", "utf-8")
-        return version[1] if version else "0"
+    def show(self) -> str:
+        return self.query("site", "show")
+
+    def setpoint(self, tag: str) -> object:
+        setpoint = json.loads(self.query("get", tag, "--linearizable", "--json"))["setpoint"]
+        return setpoint and setpoint["value"]
+
+    def check(self, file: Path) -> None:
+        self.query("site", "plan", file)
+
+    def undoes_browser_edits(self, file: Path) -> bool:
+        return bool(json.loads(self.query("site", "plan", file, "--json")).get("undone_edits"))
+
+    def apply(self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool) -> None:
+        flags = ["--yes"] * yes + ["--overwrite"] * overwrite + [f"--base-version={base_version}"] * (base_version is not None)
+        self.run("site", "apply", file, *flags, f"--reason={reason}")
 
 
 def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) -> dict[str, str | None]:
@@ -84,22 +136,21 @@ def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) ->
     return found
 
 
-def has_run_in_progress(cli: Cli, device: str, keys: dict[str, Any]) -> bool:
+def has_run_in_progress(site: Site, device: str, keys: dict[str, Any]) -> bool:
     """Returns whether the device with these keys of site.toml is a program that runs."""
     if "progress" not in keys.get("tags", {}):
         return False
     # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
-    checkpoint = json.loads(cli.query("get", f"{keys['segment']}/{device}/progress", "--linearizable", "--json"))["setpoint"]
-    return bool(checkpoint) and str(checkpoint["value"]).startswith("running ")
+    return str(site.setpoint(f"{keys['segment']}/{device}/progress")).startswith("running ")
 
 
-def check_no_run_fails(cli: Cli, device: str, cls: type, digest: str) -> None:
+def check_no_run_fails(site: Site, device: str, cls: type, digest: str) -> None:
     """Refuses to replace the code of a program whose run is in progress, unless the new class resumes that run."""
     if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
         return
-    active = tomllib.loads(cli.query("site", "show")).get("devices", {}).get(device, {})
+    active = tomllib.loads(site.show()).get("devices", {}).get(device, {})
     is_same_code = (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__)
-    if not is_same_code and has_run_in_progress(cli, device, active):
+    if not is_same_code and has_run_in_progress(site, device, active):
         program = f"{active['segment']}/{device}"
         raise DeployFailed(
             f"the site was not changed: the program {program} is running, and new code would fail its run. Wait until the run ends, "
@@ -131,11 +182,11 @@ def install_everywhere(code: Code, targets: dict[str, str | None], options: _rem
         raise DeployFailed("\n  ".join(["the site was not changed; correct this and repeat the command, or pass --skip NODE", *failures]))
 
 
-def await_reports(cli: Cli, names: list[str], digest: str) -> None:
+def await_reports(site: Site, names: list[str], digest: str) -> None:
     """Waits until each node has reported the code to the site. That proves that it is in the directory that the node uses."""
     deadline = time.monotonic() + REPORT_S
     while True:
-        nodes = cli.nodes()
+        nodes = site.nodes()
         if not (missing := [name for name in names if digest not in nodes.get(name, {}).get("drivers", ())]):
             return
         if time.monotonic() > deadline:

@@ -14,6 +14,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ..errors import BadQuality, LabError
@@ -62,9 +63,10 @@ class Events:
 
         def connect() -> Lab:
             token = None if hello.link == "host" else credentials.token
-            with tempfile.NamedTemporaryFile("w") as ca:
-                print(credentials.authority, file=ca, flush=True)
-                return Lab(credentials.endpoint, token=token, ca=credentials.authority and ca.name)
+            # Windows cannot open a temporary file for a second time, so the file is in a temporary directory.
+            with tempfile.TemporaryDirectory() as folder:
+                (ca := Path(folder, "ca.crt")).write_text(credentials.authority, "ascii")
+                return Lab(credentials.endpoint, token=token, ca=credentials.authority and ca)
 
         for method, selector in self.subscriptions:
             threading.Thread(target=self._watch_forever, args=(connect, method, selector), name=f"on {selector}", daemon=True).start()

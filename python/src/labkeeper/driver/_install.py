@@ -109,8 +109,6 @@ def _link_packages(staging: Path, into: Path, wheels: Path | None, *, again: boo
 
 
 def _add_packages(environment: Path, lines: list[str], code: Path, wheels: Path | None) -> None:
-    hashed, from_git = _lock.split(lines)
-    print(f"installing the packages in {LOCK}", file=sys.stderr)
     venv.create(environment, symlinks=True)
     python = environment / "bin/python"
     command: list[str | Path]
@@ -121,18 +119,34 @@ def _add_packages(environment: Path, lines: list[str], code: Path, wheels: Path 
     else:
         _run([python, "-m", "ensurepip"], f"{sys.executable} has no pip; install pip or uv (on Debian: apt install python3-venv)")
         command = [python, "-m", "pip", "install", "--disable-pip-version-check"]
+    _install_locked(command, lines, code, environment, wheels)
+
+
+def add_packages_to(target: Path, code: Path, wheels: Path | None) -> None:
+    """Installs the packages of a lock file for this interpreter into a plain folder."""
+    command: list[str | Path]
+    if uv := _lock.find_uv():
+        command = [uv, "pip", "install", "--python", sys.executable, "--link-mode", "copy"]
+    else:
+        command = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check", "--no-input"]
+    _install_locked([*command, "--target", target], _lock.requirements(_lock.read(code)), code, target.parent, wheels)
+
+
+def _install_locked(command: list[str | Path], lines: list[str], code: Path, scratch: Path, wheels: Path | None) -> None:
+    hashed, from_git = _lock.split(lines)
+    print(f"installing the packages in {LOCK}", file=sys.stderr)
     if wheels:
         command += ["--no-index", "--find-links", wheels]
     lock = code / LOCK
     if from_git:
         # pip cannot check hashes and install from git in one run. The lock is complete, so neither run needs to add dependencies.
         command.append("--no-deps")
-        (lock := environment / LOCK).write_text("\n".join(hashed), "utf-8")
+        (lock := scratch / LOCK).write_text("\n".join(hashed), "utf-8")
     if hashed:
         remedy = f"see above; {LOCK} needs every package with its version and hash, as `pip-compile --generate-hashes` writes them"
         _run([*command, "--require-hashes", "-r", lock], remedy)
     if from_git:
-        if not uv:  # pip 23 rejects a URL without a host.
+        if not _lock.find_uv():  # pip 23 rejects a URL without a host.
             from_git = [line.replace("git+file:///", "git+file://localhost/") for line in from_git]
         lock.write_text("\n".join([*(line for line in hashed if line.startswith("--")), *from_git]), "utf-8")
         _run([*command, "-r", lock], "see above; this user needs git, and access to the repositories")

@@ -8,22 +8,73 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import IO, Any
 
 from .._wire import pb
 from ._code import Code
 from ._port import Port
 
+if sys.platform == "win32":
+    from ._job import Job
 
-class Process:
-    def __init__(self, code: Code) -> None:
-        command = [sys.executable, "-P", "-u", "-m", "labkeeper.driver._runtime", str(code.folder)]
-        self._child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
-        assert self._child.stdout and self._child.stdin
-        self._pipes = self._child.stdout, self._child.stdin
-        self._port, self._shutdown_lock = Port(*self._pipes), threading.Lock()
-        self.pid = self._child.pid
+# Longer lines of output are passed on in pieces.
+LINE_BYTES_MAX = 2_000
+# The packages come first on the path. `addsitedir` processes their .pth files, which pywin32 needs.
+_WITH_PACKAGES = (
+    "import runpy, site, sys; folder, module = sys.argv.pop(1), sys.argv.pop(1); sys.path.insert(0, folder); site.addsitedir(folder); "
+    "runpy.run_module(module, run_name='__main__', alter_sys=True)"
+)
+
+
+class ProcessTree:
+    """Runs a Python module, with the packages in a folder if there is one. It can be killed with all its children."""
+
+    def __init__(self, module: str, arguments: list[str], packages: Path | None, *, pipes_stderr: bool) -> None:
+        start = ["-c", _WITH_PACKAGES, str(packages), module] if packages else ["-m", module]
+        self.child = subprocess.Popen(
+            [sys.executable, "-P", "-u", *start, *arguments],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE if pipes_stderr else None,
+            env=os.environ | {"PYTHONIOENCODING": "utf-8"} if pipes_stderr else None,
+            start_new_session=True,
+        )
+        self.pid, self._kill_lock = self.child.pid, threading.Lock()
+        if sys.platform == "win32":
+            self._job = Job(self.pid)
+
+    def kill(self) -> None:
+        """Kills the process, and waits until it has exited."""
+        with self._kill_lock:
+            if self.child.returncode is not None:
+                return
+            if sys.platform == "win32":
+                self._job.kill()
+            else:
+                with contextlib.suppress(OSError):
+                    os.killpg(self.pid, signal.SIGKILL)
+            self.child.kill()
+            self.child.wait()
+
+
+def forward_lines(pipe: IO[bytes], show: Callable[[str], None]) -> None:
+    with pipe:
+        while line := pipe.readline(LINE_BYTES_MAX):
+            show(line.decode(errors="replace").rstrip())
+
+
+class Process(ProcessTree):
+    """The runtime of one driver. Its output goes to `show`, or else to standard error."""
+
+    def __init__(self, code: Code, packages: Path | None = None, show: Callable[[str], None] | None = None) -> None:
+        super().__init__("labkeeper.driver._runtime", [str(code.folder)], packages, pipes_stderr=show is not None)
+        assert self.child.stdout and self.child.stdin
+        self._pipes = self.child.stdout, self.child.stdin
+        self._port = Port(*self._pipes)
+        if show:
+            threading.Thread(target=forward_lines, args=(self.child.stderr, show), daemon=True).start()
 
     def send(self, message: Any) -> None:
         """Sends a message. Errors are ignored, because `messages` reports the exit of the process."""
@@ -39,18 +90,5 @@ class Process:
         for pipe in self._pipes:
             with contextlib.suppress(OSError):
                 pipe.close()
-        status = self._child.returncode
+        status = self.child.returncode
         yield pb.FromDriver(ended=f"its process ended with {f'signal {-status}' if status < 0 else f'exit status {status}'}")
-
-    def kill(self) -> None:
-        """Kills the process, and waits until it has exited."""
-        with self._shutdown_lock:
-            if self._child.returncode is not None:
-                return
-            if sys.platform == "win32":
-                subprocess.run(["taskkill", "/F", "/T", "/PID", str(self.pid)], capture_output=True, check=False)
-            else:
-                with contextlib.suppress(OSError):
-                    os.killpg(self.pid, signal.SIGKILL)
-            self._child.kill()
-            self._child.wait()

@@ -445,6 +445,8 @@ def take_port() -> Port:
     with open(os.devnull) as devnull:
         os.dup2(devnull.fileno(), 0)
     os.dup2(2, 1)
+    # Standard output has the encoding of a pipe, and raises for a character that this lacks. Standard error escapes it.
+    sys.stdout = sys.stderr
     return Port(open(input_fd, "rb"), open(output_fd, "wb", closefd=False))
 
 

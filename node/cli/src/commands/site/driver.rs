@@ -14,7 +14,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, invite, unpair, twin
+/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, invite, join, unpair, reset, twin
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct DriverArgs {
