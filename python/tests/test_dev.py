@@ -90,6 +90,18 @@ class Thermostat(Computed):
     @timer(every="1s")
     def heat(self) -> None: self.lab.set("bench/rack/power", 30)
 """
+# Drops the first Ctrl-C of `labkeeper dev`, as Python does in a finalizer.
+DROP_CTRL_C = """\
+import contextlib, signal
+
+def install(number, handler, install=signal.signal):
+    def drop(*arguments):
+        with contextlib.suppress(KeyboardInterrupt):
+            handler(*arguments)
+    return install(number, drop if getattr(handler, "__name__", "") == "_interrupt_once" else handler)
+
+signal.signal = install
+"""
 
 
 class Instrument(Twin):
@@ -241,6 +253,7 @@ def test_stop_makes_outputs_safe_despite_a_timer_a_long_setter_and_a_long_action
                     until(lambda: rack.twin.values["SCAN"], "the action runs")
                 dev.send_signal(signal.SIGINT)
                 assert (dev.wait(), rack.twin.values["POWER"], rack.twin.values["FIELD"]) == (0, 0, 0)
+            (terminal.folder.parent / "libraries/sitecustomize.py").write_text(DROP_CTRL_C)
 
 
 @pytest.mark.timeout(300)

@@ -152,7 +152,10 @@ def run(groups: list[argparse.Namespace]) -> bool:
             session = Session(program, folder, port)
             session.start(named, removed)
         _say_ready(port, other_site)
-        session.watch()
+        # Python drops the exception of a signal that arrives during a finalizer.
+        while signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+            session.poll()
+        raise KeyboardInterrupt
     except KeyboardInterrupt:
         if not session:
             raise

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import time
 from datetime import UTC, datetime
-from typing import NoReturn
 
 from .._sync import Lab
 from ..driver._deploy import DeployFailed
@@ -87,15 +86,15 @@ class Session:
             if name not in changed:
                 self._reload(name, device, is_first=True)
 
-    def watch(self) -> NoReturn:
-        while True:
-            for _ in range(POLLS_PER_REPORT):
-                time.sleep(POLL_S)
-                self._node.check_is_running()
-                with self._folder.editing():
-                    self._reload_saved()
-            with contextlib.suppress(LabError):  # A node that has exited is reported above.
-                self._report_values()
+    def poll(self) -> None:
+        """Reloads saved files for a second, and then reports the values."""
+        for _ in range(POLLS_PER_REPORT):
+            time.sleep(POLL_S)
+            self._node.check_is_running()
+            with self._folder.editing():
+                self._reload_saved()
+        with contextlib.suppress(LabError):  # A node that has exited is reported above.
+            self._report_values()
 
     def _reload_saved(self) -> None:
         listed = self._folder.devices()
