@@ -8,6 +8,7 @@ import site as site_module
 import subprocess
 import sys
 import zipfile
+from types import SimpleNamespace
 
 import pytest
 from conftest import LONG_LEASE
@@ -88,6 +89,27 @@ def test_wrapped_class_reaches_a_verified_setpoint_on_three_nodes_in_two_command
         assert "has version 2, not 1" in stale
 
 
+def test_program_without_a_token_is_not_reported_as_deployed(tmp_path):
+    (program := tmp_path / "soak.py").write_text(
+        "from labkeeper.program import Program\nclass Soak(Program):\n    def run(self, lab): pass\n"
+    )
+    env = {"LABKEEPER_PYTHON": sys.executable, "LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
+    token = tmp_path / "token"
+    with Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, env=env, closed=True) as site:
+        with pytest.raises(AssertionError, match=r"(?s)hall/soak is configured, but does not start: .*token_file"):
+            site.cli("driver", "deploy", program, "--segment", "hall")
+        token.write_text(site.json("token", "create", "programs", "operator", "--site")["token"])
+        token.chmod(0o600)
+        node = site.leader()
+        node.kill()
+        with (node.dir / "node.toml").open("a") as file:
+            file.write(f'[drivers]\ntoken_file = "{token}"\n')
+        node.start()
+        # Without the program `labkeeper`, the command uses the API.
+        again = subprocess.run([sys.executable, "-m", "labkeeper.driver", "deploy", program], env=site.env, capture_output=True, text=True)
+        assert (again.returncode, "hall/soak has started" in again.stdout) == (0, True), again.stderr
+
+
 def test_deploy_waits_until_each_node_itself_has_found_the_code(monkeypatch):
     class Cli:
         def nodes(self):
@@ -97,6 +119,13 @@ def test_deploy_waits_until_each_node_itself_has_found_the_code(monkeypatch):
     _deploy.await_reports(Cli(), ["lab-a"], "1")
     with pytest.raises(_deploy.DeployFailed, match=r"not changed: lab-b did not find .* --into"):
         _deploy.await_reports(Cli(), ["lab-a", "lab-b"], "1")
+
+
+@pytest.mark.parametrize(("quality", "is_in_progress"), [("good", True), ("bad:comm_failure", False)])
+def test_run_that_is_starting_counts_as_in_progress_unless_its_process_is_down(quality, is_in_progress):
+    setpoints = {"hall/soak/running": True, "hall/soak/progress": "done 1"}
+    site = SimpleNamespace(setpoint=setpoints.get, qualities=lambda _: {"running": (quality, "")})
+    assert _deploy.has_run_in_progress(site, "soak", {"segment": "hall", "tags": {"progress": {}}}) == is_in_progress
 
 
 def test_nodes_are_reached_locally_or_at_their_address(monkeypatch):

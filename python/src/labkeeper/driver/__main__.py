@@ -254,6 +254,8 @@ def deploy(args: argparse.Namespace) -> None:
         print(note)
     if not args.site:
         print("if you keep a site.toml, update it with `labkeeper driver tags`, or pass it with --site next time")
+    if link == "none":
+        _deploy.await_start(site, args.device, digest)
 
 
 def install(args: argparse.Namespace) -> None:

@@ -29,6 +29,13 @@ from ._port import ConfigError
 REPORT_S = 20.0
 # The interval of the reminder of which nodes are still installing.
 PROGRESS_S = 10.0
+# The longest wait for the first value of a program. It covers the start of Python and the default time of `open()` on a busy host.
+START_S = 60.0
+# An error counts after this time. Until then, it may be that of the previous code.
+FAILURE_S = 5.0
+# The qualities of all tags while their process cannot start, and also before its first value.
+_FAILED = ("bad:configuration", "bad:comm_failure", "bad:quarantined")
+_NOT_STARTED = (*_FAILED, "bad:not_yet_read", "bad:not_owned", "bad:owner_unreachable", "bad:timeout", "uncertain:stale")
 
 
 class DeployFailed(Exception):
@@ -55,6 +62,10 @@ class Site(ABC):
     @abstractmethod
     def setpoint(self, tag: str) -> object:
         """Returns the committed setpoint of a tag, or None."""
+
+    @abstractmethod
+    def qualities(self, device: str) -> dict[str, tuple[str, str]]:
+        """Returns the quality of each tag of SEGMENT/DEVICE by its name, with the cause if it is not good."""
 
     @abstractmethod
     def check(self, file: Path) -> None:
@@ -105,6 +116,10 @@ class Cli(Site):
         setpoint = json.loads(self.query("get", tag, "--linearizable", "--json"))["setpoint"]
         return setpoint and setpoint["value"]
 
+    def qualities(self, device: str) -> dict[str, tuple[str, str]]:
+        readings = json.loads(self.query("get", f"{device}/*", "--linearizable", "--json"))
+        return {reading["tag"].rpartition("/")[2]: (reading["quality"], reading.get("why", "")) for reading in readings}
+
     def check(self, file: Path) -> None:
         self.query("site", "plan", file)
 
@@ -140,8 +155,12 @@ def has_run_in_progress(site: Site, device: str, keys: dict[str, Any]) -> bool:
     """Returns whether the device with these keys of site.toml is a program that runs."""
     if "progress" not in keys.get("tags", {}):
         return False
+    program = f"{keys['segment']}/{device}"
+    # The next run of a queue begins before its checkpoint is stored. A process that is down begins nothing.
+    if site.setpoint(f"{program}/running") is True and site.qualities(program)["running"][0] == "good":
+        return True
     # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
-    return str(site.setpoint(f"{keys['segment']}/{device}/progress")).startswith("running ")
+    return str(site.setpoint(f"{program}/progress")).startswith("running ")
 
 
 def check_no_run_fails(site: Site, device: str, cls: type, digest: str) -> None:
@@ -195,3 +214,23 @@ def await_reports(site: Site, names: list[str], digest: str) -> None:
                 "pass the node's [drivers] dir with --into"
             )
         time.sleep(0.3)
+
+
+def await_start(site: Site, device: str, digest: str) -> None:
+    """Waits until a program or an actor has started. It has no instrument that could be off, so a failure is a mistake."""
+    keys = tomllib.loads(site.show()).get("devices", {}).get(device, {})
+    if keys.get("digest") != digest:  # The user has not confirmed the change.
+        return
+    path, began = f"{keys['segment']}/{device}", time.monotonic()
+    while True:
+        time.sleep(1)
+        readable = [(quality, why) for quality, why in site.qualities(path).values() if quality != "bad:write_only"]
+        if not readable:
+            return
+        if any(quality not in _NOT_STARTED for quality, _ in readable):
+            print(f"{path} has started", flush=True)
+            return
+        cause = next((why for quality, why in readable if why and quality in _FAILED), "")
+        if time.monotonic() - began > (FAILURE_S if cause else START_S):
+            cause = cause or f"it has no value after {START_S:g} s; see `labkeeper get '{path}/*'`"
+            raise DeployFailed(f"{path} is configured, but does not start: {cause}")

@@ -58,6 +58,9 @@ class SiteApi(Site):
         [reading] = self.call("TagService/GetTags", selectors=[tag], linearizable=True).tags
         return from_value(reading.setpoint.value)
 
+    def qualities(self, device: str) -> dict[str, tuple[str, str]]:
+        return {tag.rpartition("/")[2]: (reading.quality, reading.why) for tag, reading in self._lab.read_all(f"{device}/*").items()}
+
     def check(self, file: Path) -> None:
         self._plan(_text(file))
 
