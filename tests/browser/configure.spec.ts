@@ -107,7 +107,7 @@ test('an alarm limit is changed from its tag, although the leader dies during th
 test('an alarm is added and listed, and neither editor overwrites the other', async ({ lab }) => {
   const { page } = lab;
   await logIn(lab, 'ada', `configure?tab=alarm&of=${TAG}`);
-  await field(page, 'Limit (K)').fill('9');
+  await field(page, 'Limit (K)').fill('9 K');
   await field(page, 'Name').fill('too_warm');
   await button(page, 'Review').click();
   await expect(review(page)).toContainText('The name too_warm is taken.');
@@ -138,6 +138,27 @@ test('an alarm is added and listed, and neither editor overwrites the other', as
   expect(await labkeeper('site', 'show')).toMatch(/Gas store[^]*name = "quench", type = "hi", limit = 8/);
 });
 
+test('a link and the Back button ask before they discard a form', async ({ lab }) => {
+  const { page } = lab;
+  const question = page.getByRole('dialog', { name: 'Unsaved changes' });
+  const sidebar = page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name: 'Configure' });
+  await logIn(lab, 'ada', `tags?of=${TAG}`);
+  await link(page, 'Edit tag').click();
+  await field(page, 'Title').fill('Head');
+  for (const leave of [() => sidebar.click(), () => page.goBack()]) {
+    await leave();
+    await question.getByRole('button', { name: 'Keep editing' }).click();
+    await expect(field(page, 'Title')).toHaveValue('Head');
+    await expect(page).toHaveURL(/configure\?tab=tag/);
+  }
+  await page.goBack();
+  await button(page, 'Discard').click();
+  await link(page, 'Edit tag').click();
+  await expect(field(page, 'Title')).not.toHaveValue('Head');
+  await sidebar.click();
+  await expect(page.getByRole('grid', { name: 'Configured alarms' })).toBeVisible();
+});
+
 test('a Modbus device is probed and added, and a later probe uses its owner’s connection', async ({ lab }) => {
   const { page } = lab;
   const device = new ModbusDevice();
@@ -159,11 +180,19 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await page.keyboard.press('3');
     await expect(row('holding:0')).toContainText('21.5');
     await expect(row('holding:8')).toHaveCount(0);
-    device.registers.writeFloatBE(22.25, 0);
-    await expect(row('holding:0')).toContainText('22.25');
     await row('holding:0').getByRole('checkbox').check();
     await row('holding:0').getByLabel('Tag name').fill('temperature');
     await row('holding:0').getByLabel('Unit').fill('degC');
+    await button(page, 'Review').click();
+    await expect(review(page)).toContainText('Choose how holding:0 is read.');
+    await field(page, 'Read holding:0 as').selectOption({ label: 'f32: 21.5' });
+    // A review that the site refuses does not end the probe.
+    await field(page, 'Name').fill('cryostat-1');
+    await button(page, 'Review').click();
+    await expect(review(page)).toContainText('The name cryostat-1 is taken.');
+    device.registers.writeFloatBE(22.25, 0);
+    await expect(row('holding:0').locator('.reading')).toHaveText('22.25 °C');
+    await field(page, 'Name').fill('bath');
     expect(await violations(lab)).toEqual([]);
     await button(page, 'Review').click();
     await expect(review(page)).toContainText('device bath');
@@ -178,6 +207,7 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await button(page, 'Probe').click();
     await expect(page.getByText('The site already controls this address as bath.')).toBeVisible();
     await row('holding:4').getByRole('checkbox').check();
+    await field(page, 'Read holding:4 as').selectOption({ label: 'u16: 420' });
     await row('holding:4').getByLabel('Scale').fill('0,1');
     await expect(row('holding:4').locator('.reading')).toHaveText('42');
     expect(device.connections).toBe(connections);

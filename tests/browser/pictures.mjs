@@ -213,6 +213,7 @@ async function showEditing(lab) {
     await page.getByLabel('Registers').fill('input:0..7');
     await button(page, 'Probe').click();
     await page.getByRole('checkbox', { name: 'input:0' }).check();
+    await page.getByLabel('Read input:0 as').selectOption({ index: 3 });
     await page.getByLabel('Tag name').fill('outlet_temperature');
     await page.getByLabel('Unit', { exact: true }).fill('degC');
   });

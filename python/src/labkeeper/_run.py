@@ -160,6 +160,11 @@ class Run(RunRows, RunCommands, RunSteps):
             self._lab._pause(POLL_EVERY_S)
         return is_stopped
 
+    def _own_node(self) -> str:
+        """Returns the name of the node that runs this process. It is empty on the bench."""
+        status = self._lab._session.nodes.status
+        return next((node.name for node in (status.nodes if status else ()) if node.grpc == self._program._hello.endpoint), "")
+
     def _prepare_resume(self) -> str:
         """Decides whether the replay must end in a stop. Returns the cause if the run fails in any case."""
         self._wait_after_outage()
@@ -170,7 +175,8 @@ class Run(RunRows, RunCommands, RunSteps):
         if code_change and not failure and not self._program.resume_after_code_change:
             failure = f"{code_change}, so the run was stopped instead of resumed; check its devices"
         is_stopping = bool(failure) or not self._program.running or any(step.state == "stopped" for step in journal.steps)
-        journal.write(Step("resume", _RESUMED_TO_STOP if is_stopping else _RESUMED, "done", code_change and json.dumps(code_change)))
+        name = _RESUMED_TO_STOP if is_stopping else _RESUMED
+        journal.write(Step("resume", name, "done", code_change and json.dumps(code_change), {"node": self._own_node()}))
         if is_stopping:
             attempts = sum(step.kind == "resume" and step.name == _RESUMED_TO_STOP for step in journal.steps)
             if not journal.is_complete or attempts >= _STOP_ATTEMPTS_MAX:

@@ -126,9 +126,10 @@ def _live_journal(session: Session, record: Message) -> Plan[ProgramRun | None]:
 
 
 def _step_to_json(step: Message) -> dict[str, Any]:
-    """Returns the JSON that the HTTP API has for a step, without its data for the replay."""
+    """Returns the JSON that the HTTP API has for a step, without its data for the replay. That of a resume is the node's name."""
     ended = {"endedUnixNs": str(step.ended_unix_ns)} if step.HasField("ended_unix_ns") else {}
-    return {name: getattr(step, name) for name in _PLAIN_FIELDS} | {"startedUnixNs": str(step.started_unix_ns)} | ended
+    fields = (*_PLAIN_FIELDS, "replay") if step.kind == "resume" else _PLAIN_FIELDS
+    return {name: getattr(step, name) for name in fields} | {"startedUnixNs": str(step.started_unix_ns)} | ended
 
 
 def _step_from_json(step: dict[str, Any]) -> ProgramStep:

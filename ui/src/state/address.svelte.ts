@@ -5,6 +5,10 @@ import { applyChange, baseOf, pathOf, type Route, routeOf, screenOf } from '../v
 
 export class Address {
   route = $state.raw<Route>() as Route;
+  /** Set by a form while it has unsaved changes. Leaving it then needs the user's answer. */
+  hasUnsavedForm = false;
+  /** The navigation that waits for that answer. */
+  held = $state.raw<{ route: Route; isPush: boolean }>();
   private readonly base: string;
 
   constructor(private readonly browser: Pick<Browser, 'address' | 'show'>) {
@@ -18,7 +22,10 @@ export class Address {
   follow = (): void => {
     const address = this.browser.address();
     const screen = screenOf(address, this.base);
-    this.route = { ...routeOf(address), ...(screen && { page: 'screens', screen }) };
+    const route = { ...routeOf(address), ...(screen && { page: 'screens', screen }) };
+    // The browser has already left the form's entry of its history, so that entry is added again.
+    if (this.hold(route, false)) this.browser.show(pathOf(this.route, this.base), true);
+    else this.route = route;
   };
 
   /** The replay time (UTC, ms), or undefined for live data. */
@@ -34,8 +41,26 @@ export class Address {
     const next = applyChange(this.route, change);
     const isOtherPage = next.page !== this.route.page || next.screen !== this.route.screen;
     const isPush = !next.kiosk && (isOtherPage || (next.past === '') !== (this.route.past === ''));
-    this.browser.show(pathOf(next, this.base), isPush);
-    this.route = next;
+    if (!this.hold(next, isPush)) this.show(next, isPush);
+  }
+
+  /** Leaves the unsaved form for the route that was held. */
+  discardForm(): void {
+    const { held } = this;
+    [this.held, this.hasUnsavedForm] = [undefined, false];
+    if (held) this.show(held.route, held.isPush);
+  }
+
+  /** Holds a navigation that would discard an unsaved form. Returns whether it has done so. */
+  private hold(route: Route, isPush: boolean): boolean {
+    const isHeld = this.hasUnsavedForm && (['page', 'tab', 'subject', 'past'] as const).some((key) => route[key] !== this.route[key]);
+    if (isHeld) this.held = { route, isPush };
+    return isHeld;
+  }
+
+  private show(route: Route, isPush: boolean): void {
+    this.browser.show(pathOf(route, this.base), isPush);
+    this.route = route;
   }
 
   /** Returns the URL for a link that applies this change. */

@@ -44,7 +44,7 @@
       {#if group && index === 0}<p class="caption">{group}</p>{/if}
       <Link
         {page}
-        to={{ page: entry.name }}
+        to={{ page: entry.name, ...(entry.name === 'configure' && { tab: '', subject: '' }) }}
         class={isHidden(entry) ? 'hidden' : ''}
         aria-current={entry.name === current.name ? 'page' : undefined}
         aria-keyshortcuts={entry.digit?.toString()}

@@ -65,6 +65,7 @@
   $effect(() => page.tags.subscribe([tag]));
   const live = new LiveTag(page, () => tag);
   const unit = $derived(formatUnit(config?.unit ?? ''));
+  const units = $derived([unit, config?.unit ?? '']);
   const scale = $derived.by(() => {
     const limits = LIMITS.flatMap((key) => (typeof change.draft[key] === 'number' ? [[key, change.draft[key]]] : []));
     const alarm = create(AlarmSchema, { type: String(change.draft['type']), priority: 'medium', ...Object.fromEntries(limits) });
@@ -96,7 +97,7 @@
       custom={{
         type: { label: 'Condition', isObvious: true, options: Object.fromEntries(types.map((type) => [type, TYPES[type]?.[0] ?? type])) },
         priority: { isObvious: true },
-        ...Object.fromEntries(LIMITS.map((key) => [key, { isObvious: true, label: `${labelOf(key)}${unit && ` (${unit})`}` }])),
+        ...Object.fromEntries(LIMITS.map((key) => [key, { isObvious: true, units, label: `${labelOf(key)}${unit && ` (${unit})`}` }])),
       }}
     />
     {#snippet aside()}

@@ -66,8 +66,6 @@
   }
 
   function propose() {
-    // The probe's own connection must be closed before an owner opens one.
-    probe.stop();
     const segment = String(device['segment']);
     const edits: Edit[] = segments.includes(segment) ? [] : [{ path: ['segments', segment], value: {}, isNew: true }];
     edits.push(...(existing ? editsOf(path, change.original ?? {}, device) : [{ path, value: device, isNew: true }]));
@@ -77,6 +75,8 @@
 
   const repeatedName = $derived(probe.picked.map(([name]) => name).find((name, index, all) => all.indexOf(name) < index));
   $effect(() => probe.stop);
+  // The probe's own connection must be closed before an owner opens one.
+  $effect(() => (change.phase === 'reviewing' ? untrack(probe.stop) : undefined));
 </script>
 
 {#snippet probing()}

@@ -13,6 +13,8 @@
     /** The texts of a choice, by value. */
     options?: Record<string, string> | undefined;
     placeholder?: string | undefined;
+    /** The spellings of the unit that may follow a number. */
+    units?: readonly string[];
     /** Whether the label says enough. The description is then only a tooltip. */
     isObvious?: boolean;
     isRequired?: boolean;
@@ -27,6 +29,7 @@
     label,
     options,
     placeholder,
+    units,
     isObvious = false,
     isRequired = false,
     isRefused = false,
@@ -50,7 +53,7 @@
   const isLong = $derived(isLines || LONG_KEYS.includes(name) || current.text.includes('\n'));
 
   function oninput({ currentTarget: { value: text } }: { currentTarget: { value: string } }) {
-    const parsed = parseField(name, field, text);
+    const parsed = parseField(name, field, text, units);
     const next = parsed.problem ? value : parsed.value;
     typed = { text, json: JSON.stringify(next), problem: parsed.problem ?? '' };
     onchange(next);

@@ -13,7 +13,7 @@
     usual?: readonly string[];
     hidden?: readonly string[];
     /** Changes of single fields. */
-    custom?: Record<string, Pick<ComponentProps<typeof Field>, 'label' | 'options' | 'placeholder' | 'isObvious'> | undefined>;
+    custom?: Record<string, Pick<ComponentProps<typeof Field>, 'label' | 'options' | 'placeholder' | 'units' | 'isObvious'> | undefined>;
     problems?: readonly SiteProblem[];
     /** Whether the whole table may be left empty. */
     isOptional?: boolean;

@@ -9,6 +9,8 @@
   import type { Proposal, SiteChange } from './change.svelte';
   import Changes from './Changes.svelte';
   import type { Editing } from './context';
+  import { changedKeys } from './edits';
+  import LeaveGuard from './LeaveGuard.svelte';
   import { labelOf } from './schema';
 
   interface Props {
@@ -39,6 +41,9 @@
   let reasonFields = $state<ReasonFields>();
   let reason = $state('');
   let isRemoval = $state(false);
+  /** The draft does not have a new item's name, the picked tags, or a text that is not valid. */
+  let hasInput = $state(false);
+  const isEdited = $derived(hasInput || (change.original !== undefined && changedKeys(change.original, change.draft).length > 0));
 
   async function review() {
     const invalid = form?.querySelector<HTMLElement>('[data-problem]');
@@ -68,7 +73,8 @@
   }
 </script>
 
-<div class="form" class:split={aside} data-unsaved={phase !== 'saved'} bind:this={form}>
+{#if isEdited && phase !== 'saved'}<LeaveGuard address={page.address} />{/if}
+<div class="form" class:split={aside} data-unsaved={phase !== 'saved'} oninput={() => (hasInput = true)} bind:this={form}>
   <header>
     <h2 class="page-title">{title}</h2>
     {#if subtitle}<p class="quiet">{subtitle}</p>{/if}

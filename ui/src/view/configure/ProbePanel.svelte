@@ -4,7 +4,7 @@
   import type { SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
   import Check from '../parts/Check.svelte';
   import Field from './Field.svelte';
-  import { describeReading, type Probe, type Source } from './probe.svelte';
+  import { describeReading, likelyReadings, type Probe, type Source } from './probe.svelte';
   import type { Table } from './schema';
 
   interface Props {
@@ -65,15 +65,19 @@
       <li aria-label={source.name} class:picked={source.pick}>
         <Check text={source.name} checked={source.pick !== undefined} onchange={() => probe.toggle(source, takenNames)} />
         {#if source.readings.length > 1}
-          <select aria-label="Read {source.name} as" bind:value={source.chosen}>
+          {@const problem = source.pick && !source.chosen ? `Choose how ${source.name} is read.` : undefined}
+          <select aria-label="Read {source.name} as" aria-invalid={problem !== undefined} data-problem={problem} bind:value={source.chosen}>
+            {#if !source.chosen}<option value="" disabled>Choose the value …</option>{/if}
             {#each source.readings as option (option.json)}
               <option value={option.json}>{describeReading(option)}{option === reading ? '' : `: ${format(option)}`}</option>
             {/each}
           </select>
         {:else}<span class="quiet">{reading && describeReading(reading)}</span>{/if}
-        <span class="reading" class:quiet={!source.isFresh || reading?.problem} title={reading?.problem}>
-          {reading ? format(reading, factorOf(source)) : 'no value'}
-          {formatUnit(String(source.pick?.keys['unit'] ?? ''))}
+        <span class="reading" class:quiet={!source.isFresh || !reading || reading.problem} title={reading?.problem}>
+          {#if source.chosen}
+            {reading ? format(reading, factorOf(source)) : 'no value'}
+            {formatUnit(String(source.pick?.keys['unit'] ?? ''))}
+          {:else}{[...new Set(likelyReadings(source).map((likely) => format(likely)))].join(' or ')}{/if}
           {#if !source.isFresh}(earlier){:else if reading?.value && reading.problem}(uncertain){/if}
         </span>
         {#if source.pick}
@@ -129,6 +133,9 @@
     gap: 4px 12px;
     padding: 4px 8px;
     border-top: 1px solid var(--line);
+  }
+  [aria-invalid='true'] {
+    border-color: var(--p1);
   }
   .picked {
     background: var(--bg);

@@ -21,6 +21,13 @@ test('a field converts its text to the type of its key', () => {
   expect(['3', 'open'].map((text) => parse({ type: ['number', 'string'] }, text).value)).toEqual([3, 'open']);
 });
 
+test('a number may be followed by its own unit, and by no other', () => {
+  const parsed = ['25 °C', '2,5degC', '25 K', '25 m°C'].map((text) =>
+    parseField('hi', fieldOf({ type: 'number' }, 1), text, ['°C', 'degC']),
+  );
+  expect(parsed.map(({ value, problem }) => value ?? problem)).toEqual([25, 2.5, ...Array(2).fill('Type the number without a unit.')]);
+});
+
 test('lists, maps and line endings survive their fields', () => {
   const cases: [string, Schema, Value][] = [
     ['start', { type: 'array', items: { type: 'string' } }, ['CONF 1,2', '*CLS']],

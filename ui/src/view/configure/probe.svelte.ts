@@ -16,7 +16,7 @@ export interface Source {
   name: string;
   /** The ways to read it. */
   readings: SuggestedTag[];
-  /** The table of the chosen way, as JSON. */
+  /** The table of the chosen way, as JSON. It is empty until the user has chosen how a register is encoded. */
   chosen: string;
   /** Whether the last probe has returned it. */
   isFresh: boolean;
@@ -24,7 +24,7 @@ export interface Source {
   pick?: { name: string; keys: Table } | undefined;
 }
 
-const keysOf = (json: string) => JSON.parse(json) as Table;
+const keysOf = (json: string) => JSON.parse(json || '{}') as Table;
 
 /** Describes a way to read a source, such as "f32, words swapped". */
 export function describeReading({ json }: SuggestedTag): string {
@@ -33,10 +33,15 @@ export function describeReading({ json }: SuggestedTag): string {
   return `${keys['type']}${swapped && `, ${swapped} swapped`}`;
 }
 
-/** Prefers a float of an everyday size in the standard order. Other data rarely looks like one. */
-function likeliest(readings: readonly SuggestedTag[]): string {
+/** Returns the reading that is chosen at first. A register has none, because a wrong encoding also gives a value with good quality. */
+function preselected([first, second]: readonly SuggestedTag[]): string {
+  return !first || (second && 'register' in keysOf(first.json)) ? '' : first.json;
+}
+
+/** Returns the readings by which a user can recognize a register: the floats of an everyday size, and the plain number. */
+export function likelyReadings({ readings }: Source): SuggestedTag[] {
   const isEveryday = (number: number) => Math.abs(number) >= 1e-3 && Math.abs(number) < 1e6;
-  return (readings.find((it) => describeReading(it) === 'f32' && isEveryday(Number(it.value))) ?? readings[0])?.json ?? '';
+  return [...readings.filter(({ json, value }) => keysOf(json)['type'] === 'f32' && isEveryday(Number(value))), ...readings.slice(0, 1)];
 }
 
 export class Probe {
@@ -103,6 +108,6 @@ export class Probe {
       source.readings = received.get(source.name) ?? source.readings;
       source.isFresh = received.delete(source.name);
     }
-    for (const [name, readings] of received) this.sources.push({ name, readings, chosen: likeliest(readings), isFresh: true });
+    for (const [name, readings] of received) this.sources.push({ name, readings, chosen: preselected(readings), isFresh: true });
   }
 }

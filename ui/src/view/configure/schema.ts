@@ -104,11 +104,12 @@ export interface Parsed {
   problem?: string | undefined;
 }
 
-/** Converts the text of a field. The site checks everything else. */
-export function parseField(key: string, field: Field, text: string): Parsed {
+/** Converts the text of a field. A number may be followed by one of `units`. The site checks everything else. */
+export function parseField(key: string, field: Field, text: string, units: readonly string[] = []): Parsed {
   if (text.trim() === '' || !('types' in field)) return {};
   if (ESCAPED_KEYS.includes(key)) return { value: text.replaceAll('\\r', '\r').replaceAll('\\n', '\n') };
-  if (field.kind === 'text') return parseScalar(field.types, text);
+  const unit = units.find((unit) => unit !== '' && text.trimEnd().endsWith(unit));
+  if (field.kind === 'text') return parseScalar(field.types, unit ? text.trimEnd().slice(0, -unit.length) : text);
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const pairs = lines.map((line) => (field.kind === 'list' ? ['', line] : line.split(/=(.*)/, 2)));
   if (pairs.some((pair) => pair.length < 2)) return { problem: 'Write each line like 0 = off.' };
@@ -125,7 +126,8 @@ function parseScalar(types: readonly string[], typed: string): Parsed {
   if (types.includes('boolean') && ['true', 'false'].includes(text)) return { value: text === 'true' };
   if (!types.includes('number') && !types.includes('integer')) return { value: text };
   const { number, problem } = parseNumber(text);
-  if (problem) return types.includes('string') ? { value: text } : { problem };
+  const hasUnit = /^[+−-]?[\d.,]+\s*[^\d\s.,+−-]+$/.test(text);
+  if (problem) return types.includes('string') ? { value: text } : { problem: hasUnit ? 'Type the number without a unit.' : problem };
   if (!types.includes('number') && !Number.isInteger(number)) return { problem: 'Type a whole number.' };
   return { value: number };
 }

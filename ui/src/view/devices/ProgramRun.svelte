@@ -9,7 +9,7 @@
   import Panel from '../parts/Panel.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import { hasEnded, toMs } from '../runs/runs';
-  import { pageOfSteps, parseSteps } from '../runs/stored-steps';
+  import { describeResume, pageOfSteps, parseSteps } from '../runs/stored-steps';
 
   /** Without `record`, it shows the program's current or last run. */
   let { page, device, record }: { page: AppState; device: string; record?: RunRecord } = $props();
@@ -71,7 +71,7 @@
             <li>
               <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
               <span>
-                {#if step.kind === 'resume'}Continued after a restart or a takeover{step.name === 'resumed' ? '' : ', to clean up'}
+                {#if step.kind === 'resume'}{describeResume(step)}
                 {:else}<span class="quiet">{step.kind}</span> {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}{/if}
                 {#if step.result}<code class="quiet">{step.result}</code>{/if}
               </span>

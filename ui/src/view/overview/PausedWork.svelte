@@ -1,4 +1,4 @@
-<!-- The ramps, restores and programs that wait after an outage, with their differences and the buttons that resume or end them. -->
+<!-- The work that waits after an outage, with its differences and the buttons that resume or end it. -->
 <script lang="ts">
   import { outageApi } from '../../api/outage';
   import { formatMoment } from '../../format/time';
@@ -38,7 +38,7 @@
           {#each differences as { tag, expected, actual } (tag)}
             <p><Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is <b>{actual}</b>, and should be {expected}.</p>
           {:else}
-            <p class="quiet">No checked value differs now.</p>
+            {#if !name.startsWith('actor/')}<p class="quiet">No checked value differs now.</p>{/if}
           {/each}
           {#if differenceCount > differences.length}<p>{differenceCount - differences.length} more tags differ.</p>{/if}
           {#if review?.name === name}
@@ -50,7 +50,11 @@
               send={(id, reason) => outageApi(page.client).resolve(decision, { id, name, actor: page.operator.actor, reason })}
               onclose={() => (review = undefined)}
             >
-              {#if decision === 'end'}
+              {#if name.startsWith('actor/')}
+                <p>
+                  {decision === 'end' ? 'Its timers and waiting messages are cancelled.' : 'Its due timers and waiting messages run now.'}
+                </p>
+              {:else if decision === 'end'}
                 <p>Ramps stay at their present values, and no further step starts. A program runs its cleanup.</p>
               {:else if differenceCount > 0}
                 <p class="error-text">Values still differ. The work continues without setting them again.</p>

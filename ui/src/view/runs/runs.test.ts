@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { ProgramInfoSchema, RunRecordSchema } from '../../gen/labkeeper/v1/run_record_pb.js';
 import { SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import { describeParameters, type Field, fieldsOf, parseField, searchParams } from './runs';
+import { describeResume } from './stored-steps';
 
 const site = create(SiteSchema, { devices: { bake: { tags: { gas: { labels: { 0: 'argon', 1: 'nitrogen' } } } } } });
 const program = create(ProgramInfoSchema, {
@@ -37,4 +38,9 @@ it('separates the conditions of a search from its words', () => {
     ['conditions', 'top>=300'],
     ['conditions', 'gas=argon'],
   ]);
+});
+
+it('names the node on which a run has continued', () => {
+  expect(describeResume({ name: 'resumed', replay: '{"node":"lab-a"}' })).toBe('Continued on lab-a');
+  expect(describeResume({ name: 'resumed to stop', replay: '{}' })).toBe('Continued after a restart or a takeover, to clean up');
 });
