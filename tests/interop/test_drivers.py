@@ -12,7 +12,7 @@ import tomllib
 import peers
 import pytest
 from harness import Process, free_port, until
-from support import DelayingProxy, reading, running_site
+from support import HEAD, DelayingProxy, reading, running_site
 
 import labkeeper
 from labkeeper.driver._site_file import _value
@@ -107,6 +107,29 @@ def test_probe_shows_types_units_and_values(site):
     assert (level["type"], level["unit"], level["access"], level["limits"], level["quality"]) == ("f64", "K", "rw", [0, 100], "good")
     assert float(level["value"]) == site.lab.measure(tag("level")).value
     assert all(f'{key} = "{value}"' in site.peer.device_keys() for key, value in found["device"].items())
+
+
+def test_probe_of_the_web_ui_suggests_tags_that_the_site_reads(site):
+    def explore(device):
+        query = "T:level, T:mode" if isinstance(site.peer, peers.Ioc) else ""
+        return site.lab._execute(site.lab._session.call("SiteEditService/ExploreDevice", json=json.dumps(device), query=query))
+
+    text = site.peer.site_toml(with_tags=False)
+    device = tomllib.loads(text)["devices"]["dev"]
+    site.apply(HEAD)
+    try:
+        # The user does not know the server's identity yet.
+        identity = dict(explore({key: device[key] for key in ("segment", "driver", "address")}).device_keys)
+        assert identity == {key: device[key] for key in ("fingerprint", "equipment_id") if key in device}
+        level = next(found for found in explore(device).tags if found.source.endswith("level"))
+        # The form drops the keys for writing.
+        keys = {key: value for key, value in json.loads(level.json).items() if key not in ("access", "limits", "verify")}
+        site.apply(f"{text}tags.level = {_value(keys)}")
+        assert (reading(site.lab, tag("level")).unit, level.problem) == ("K", "")
+        assert site.lab.measure(tag("level")).value == float(level.value)
+        assert explore(device).configured_as == "dev"
+    finally:
+        site.apply(site.text)
 
 
 def test_import_gives_units_limits_and_labels_and_a_verified_setpoint(site):
