@@ -1,6 +1,7 @@
-"""An actor that can be busy, and can fail in each way. `test_actors.py` installs it together with the examples of the guide."""
+"""Actors that can be busy, and can fail in each way. `test_actors.py` installs them together with the examples of the guide."""
 
 import time
+from pathlib import Path
 
 from labkeeper.driver import DeviceError, action
 from labkeeper.program import Computed, Kept, own_tag, timer
@@ -49,3 +50,25 @@ class Clerk(Computed):
     @timer
     def remind(self) -> None:
         raise DeviceError("nobody is in")
+
+
+class Fragile(Computed):
+    """Cannot start while the file `fault` exists."""
+
+    number = Kept(0)
+
+    def __init__(self, fault: str) -> None:
+        self.fault = Path(fault)
+
+    def open(self) -> None:
+        if self.fault.exists():
+            raise NameError("a typo")
+        super().open()
+
+    @action
+    def switch_on_later(self) -> None:
+        self.switch_on.start("3s")
+
+    @timer
+    def switch_on(self) -> None:
+        self.lab.set("hall/counter/number", 1)

@@ -2,13 +2,15 @@
 
 import contextlib
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import harness
 import pytest
 from conftest import LONG_LEASE
-from harness import ROOT, Site, until
-from rigging import HEAD, good, tool
+from harness import ROOT, Site, released_program, until
+from rigging import HEAD, good, seen, tool
 from test_actions_site import add_device
 
 import labkeeper
@@ -130,9 +132,10 @@ def test_cast_outlasts_its_senders_timeout_in_a_bounded_mailbox(lab):
 def test_lost_cast_raises_an_alarm(lab):
     work = lab.run("hall/clerk/work", wait="committed")
     expiring = lab.run("hall/clerk/file", wait="committed", expires=2)
-    until(lambda: (lab.now() - expiring.steps["committed"]).total_seconds() > 2, "it has expired")
-    work.cancel()
-    lost = alarm(lab, "system/message-lost/clerk")
+    try:
+        lost = alarm(lab, "system/message-lost/clerk")
+    finally:
+        work.cancel()
     assert expiring.id in lost.text and "deadline" in lost.text
     lost.acknowledge()
     lab.run("hall/clerk/fail", "refuse", wait="committed")
@@ -174,6 +177,43 @@ def test_timer_that_cannot_work_is_refused():
         # Python 3.11 wraps an error of `__set_name__`.
         with pytest.raises((TypeError, RuntimeError)):
             type("Clock", (base,), {"tick": timer(lambda self: None), **more})
+
+
+def test_timer_reports_that_it_needs_level_4(tmp_path, project, monkeypatch):
+    code, env = project
+    monkeypatch.setattr(harness, "PROGRAM", released_program())
+    site = Site(tmp_path, site_with(code, session="Session"), nodes=1, node_toml=LONG_LEASE, env=env)
+    with site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
+        good(lab, "hall/session/timer_error", lambda error: "count: " in error and "feature level 4" in error)
+        assert "Traceback" not in (site.leader().dir / "log").read_text()
+
+
+def test_power_cut_pauses_a_timer_and_a_failing_start_expires_a_setpoint(tmp_path, project):
+    code, env = project
+    fault, number = tmp_path / "fault", "hall/fragile/number"
+    text = add_device(site_with(code, counter="Counter"), code, "fragile", "Fragile", "none", settings={"fault": str(fault)})
+    text = text.replace("[site]", '[site]\nresume_within = "1s"')
+    with Site(tmp_path, text, nodes=1, env=env) as site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
+        good(lab, number)
+        lab.set(number, 5, wait="verified")
+        lab.run("hall/fragile/switch_on_later")
+        node = site.leader()
+        node.kill()
+        fault.touch()
+        time.sleep(3)  # The power is off until the timer is due.
+        node.start()
+        seen(lab, number, lambda reading: "a typo" in reading.why)
+        with pytest.raises(labkeeper.Expired):
+            lab.set(number, 7, wait="written", expires=1)
+        fault.unlink()
+        assert good(lab, number) == 5
+
+        alarm(lab, "system/outage/site")
+        assert "Timer switch_on of the actor fragile" in site.cli("outage")
+        lab.set(number, 6, wait="verified")
+        assert good(lab, "hall/counter/number") == 0
+        site.cli("outage", "resume", "actor/fragile")
+        good(lab, "hall/counter/number", lambda count: count == 1)
 
 
 def test_twenty_calls_return_1_to_20_and_a_timer_expires_across_a_failover(tmp_path, project):

@@ -222,6 +222,14 @@ def test_exception_or_stop_ends_a_sweep_and_keeps_its_rows(site, lab):
         asyncio.run(stopped())
 
 
+def test_record_counts_the_rows_of_a_killed_script(site, lab):
+    start = f"import labkeeper, os; run = labkeeper.connect({site.endpoints!r}, timeout=60).record_run('killed')"
+    subprocess.run([sys.executable, "-c", f"{start}; run.record(x=1); run.record(x=2); run.flush(); os._exit(0)"], check=True, timeout=120)
+    [run] = lab.runs(label="killed")
+    lab.stop_run(run)
+    until(lambda: lab.get_run(run).rows == 2, "the record has both rows")
+
+
 def test_parameters_of_a_sweep_keep_their_units(lab):
     lab.set("furnace/rack/level", 2, wait="verified")
     with lab.record_run("units", {"level": lab.measure("furnace/rack/level"), "field": (0.5, "T"), "points": 3}) as run:

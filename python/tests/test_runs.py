@@ -89,6 +89,10 @@ def test_queue_pauses_after_a_failure_and_each_run_keeps_its_own_record(start, i
 
     assert [run.id for run in asyncio.run(search())] == [broken.id, first.id]
     assert [run.id for run in lab.runs(where={"off": 5, "pause": False})] == [run.id for run in lab.runs(limit=1)] == [last]
+    with pytest.warns(labkeeper.NoMatchWarning, match='no parameter "of"; their parameters include dwell, off, pause'):
+        assert lab.runs(where="of>=1") == []
+    with warnings.catch_warnings(action="error"):
+        assert lab.runs(where="off>=100") == []
     assert [run["label"] for run in site.json("runs", "search", "wafer", "--state", "done")["runs"]] == ["wafer A7"]
     page = json.loads(http(site.leader().http_port, "GET", "/api/v1/runs/list?conditions=off%3E1&conditions=off%3C9&limit=1")[1])
     assert ([run["label"] for run in page["runs"]], page["nextBeforeId"]) == (["007"], str(last))
@@ -135,3 +139,6 @@ def test_run_keeps_its_parameters_and_its_queue_through_a_failover(start, instru
     lab.set("hall/valve/level", 8, wait="verified")
     assert [lab.wait_run(run, 60).warning for run in runs] == ["", ""]
     assert levels(instrument) == [9, 8, 1, 9, 2]
+    stored = json.loads(http(site.leader().http_port, "GET", f"/api/v1/runs/document?run={runs[0].id}&name=steps")[1])["json"]
+    resumes = [json.loads(step["replay"]) for step in json.loads(stored)["steps"] if step["kind"] == "resume"]
+    assert resumes == [{"node": site.owner("hall").name}]

@@ -60,6 +60,15 @@ def test_older_file_is_refused_until_one_pull_takes_all_edits(site, tmp_path, ed
     assert "# The inner sensor." in file.read_text()
 
 
+def test_viewer_pulls_everything_but_the_routes_that_are_hidden_from_viewers(tmp_path):
+    text = FILE + '[notify.pager]\nwebhook = "http://127.0.0.1:1/k3y"\n'
+    with Site(tmp_path, text.replace('"A"', '"B"'), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
+        (file := tmp_path / "mine.toml").write_text(text)
+        site.env["LABKEEPER_TOKEN"] = site.json("token", "create", "guest", "viewer", "--site")["token"]
+        pulled = site.json("site", "pull", file, "--all")
+        assert (len(pulled["changes"]), pulled["unapplied"], file.read_text()) == (1, [], text.replace('"A"', '"B"'))
+
+
 def test_probe_does_not_reach_the_instrument_behind_a_visa_link(site, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as instrument:
         port, file = instrument.getsockname()[1], tmp_path / "site.toml"

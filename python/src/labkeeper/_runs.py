@@ -12,7 +12,7 @@ from ._logbook import _times
 from ._session import Session, make_id
 from ._time import Duration, When, from_ns, seconds
 from ._wire import Message, Value, from_value, to_value
-from .errors import InDoubt, LabError, Rejected
+from .errors import InDoubt, LabError, NoMatchWarning, Rejected
 
 # A client's run fails after ten times this long without a report.
 REPORT_EVERY_S = 30.0
@@ -232,7 +232,8 @@ def runs(
         label: The exact label.
         state: The state, such as "done".
         user: The user's name.
-        where: Conditions on parameters, such as "top>=300", or a dict of the values that they must have.
+        where: Conditions on parameters, such as "top>=300", or a dict of the values that they must have. A name that no run has
+            gives a `NoMatchWarning`.
         start: The earliest time of the request, such as "-7d".
         end: The run must have been requested before this time.
         limit: The maximum number of runs. By default, all are returned.
@@ -251,6 +252,8 @@ def runs(
     while (size := _PAGE_SIZE if limit is None else min(limit - len(found), _PAGE_SIZE)) > 0:
         page = yield from session.call("RunRecordService/ListRuns", limit=size, linearizable=True, **request)
         found += map(record_from_wire, page.runs)
+        if page.warning:
+            warnings.warn(page.warning, NoMatchWarning, stacklevel=1)
         if not page.next_before_id:
             break
         request["before_id"] = page.next_before_id

@@ -18,6 +18,8 @@ from ._commands import MAILBOX_S
 from ._journal import truncate
 from ._time import Duration, seconds
 from .driver._class import Action, Kept, Tag, members
+from .driver._link import DeviceError
+from .errors import InDoubt, Rejected
 
 # How often the due times are checked. It is of the order of the three commits that each expiry takes.
 _CHECK_EVERY_S = 0.02
@@ -25,6 +27,8 @@ _CHECK_EVERY_S = 0.02
 _EVERY_MIN_S = 1.0
 # The pause after a failed expiry. It keeps a timer that fails for a day below 10,000 entries of the audit log.
 _RETRY_S = 10.0
+# How often a paused actor asks whether a user has resumed it. That user then hardly waits.
+_PAUSE_CHECK_S = 0.5
 # The due times of a timer that is not running, and of a periodic timer before its first expiry.
 _STOPPED, _AT_ONCE = 0.0, 1.0
 # The length that a text tag can hold.
@@ -94,6 +98,8 @@ class TimerAction(Action):
             raise ValueError(f"{method.__qualname__}: every={every!r} is less than {_EVERY_MIN_S:g} s; use a polled tag for faster work")
 
         def expire(actor: Any, even_if_not_due: bool = True) -> None:
+            if actor._transactions and actor._transactions.time_left() is None:
+                raise DeviceError("a timer runs only as an action, and needs feature level 4; see `labkeeper cluster level`")
             if even_if_not_due or getattr(actor, self.name).remaining == 0:
                 # This comes first, so that the method can start or cancel its own timer.
                 setattr(actor, self.due_tag, self._next_due(getattr(actor, self.due_tag), _now(actor)))
@@ -136,7 +142,8 @@ def timer(*, every: Duration | None = None, timeout: str | None = None) -> Calla
 def timer(method: Any = None, /, *, every: Duration | None = None, timeout: str | None = None) -> Any:
     """Decorates a method of an actor as a `Timer`. The method runs as an action when the timer is due.
 
-    The timer survives a restart and a takeover. If its method fails or is interrupted, it is called again.
+    The timer survives a restart and a takeover. If its method fails or is interrupted, it is called again. After a long outage, it
+    waits until a user resumes it.
 
     Args:
         method: The method, if the decorator has no parentheses.
@@ -177,7 +184,18 @@ class TimerThread:
                 elif name not in self._failures or time.monotonic() >= self._failures[name][1]:
                     self._send(name)
 
+    def _is_suspended(self) -> bool:
+        """Whether the timers wait after an outage. The site would hold back an expiry, and all later messages behind it."""
+        lab = self._actor.lab
+        try:
+            return bool(lab._execute(lab._session.call("RunService/GetRun", device=self._actor._hello.device, limit=1)).suspended)
+        except (InDoubt, Rejected):
+            return False
+
     def _send(self, name: str) -> None:
+        if self._is_suspended():
+            time.sleep(_PAUSE_CHECK_S)
+            return
         tag = self._actor._tag_path(name)
         outcome = self._actor.lab.run(tag, False, reason="the timer is due", expires=MAILBOX_S, timeout=MAILBOX_S, check=False)
         if outcome.error:

@@ -99,7 +99,7 @@ class BadQuality(LabError, ValueError):
 
 
 class NoMatchWarning(UserWarning):
-    """A glob, or a row of a preset, matches no tag."""
+    """A glob or a row of a preset matches no tag, or a search of runs names an unknown parameter."""
 
 
 class PresetWarning(UserWarning):

@@ -39,6 +39,8 @@ KEEP_EVERY_S = 1.0
 # The length that a text tag can hold.
 _TEXT_BYTES_MAX = 250
 _CONTROL_TAGS = ("progress", "running")
+# The states of a command that has not changed its tag.
+_UNDELIVERED = ("expired", "cancelled", "failed")
 _REVISION_CONFLICT = "LAB3007"
 _JOURNAL_FULL_GUIDANCE = (
     "After a takeover, the run would repeat waits and measurements, or fail. Stop it at a safe point, and start a new run."
@@ -81,7 +83,13 @@ class Computed(Driver):
                 continue
             if self._tag_path(name) not in own_tags:
                 raise ConfigError(f"the kept tag {name} is not configured; add it with `labkeeper driver tags`")
-            if (value := _stored_value(member, own_tags[self._tag_path(name)])) is not None:
+            reading = own_tags[self._tag_path(name)]
+            # From feature level 4 on, such a setpoint remains only if the tag had no earlier one.
+            if enum_name("CommandState", reading.setpoint.state) in _UNDELIVERED and not (
+                isinstance(self, Program) and name in _CONTROL_TAGS
+            ):
+                continue
+            if (value := _stored_value(member, reading)) is not None:
                 vars(self)[name] = member.plain(value)
         if self._transactions and not isinstance(self, Program):
             self.lab._session.sender = partial(self._sender, self._transactions)
@@ -467,7 +475,7 @@ class Program(Computed):
         # An earlier `running = false` may still be on its way to this process, and would stop the new run.
         if start.state in ("committed", "dispatched"):
             return ""
-        is_dead = start.command_id == finished or start.state in ("expired", "cancelled", "failed")
+        is_dead = start.command_id == finished or start.state in _UNDELIVERED
         if is_dead or start.command_id == read_last_run(self._lab, self._hello.device).finished_start:
             self._set("running", False, if_revision=start.revision)
             return ""

@@ -69,6 +69,7 @@ class Session:
         self._watches: dict[str, tuple[Device, Watch]] = {}
         self._errors: dict[str, str] = {}
         self._waiting_for_run: set[str] = set()
+        self._paused: set[str] = set()
         self._values = report.Values()
 
     def start(self, named: dict[str, Device], removed: list[str]) -> None:
@@ -95,6 +96,7 @@ class Session:
                 self._reload_saved()
         with contextlib.suppress(LabError):  # A node that has exited is reported above.
             self._report_values()
+            self._report_paused_work()
 
     def _reload_saved(self) -> None:
         listed = self._folder.devices()
@@ -112,13 +114,15 @@ class Session:
     def _reload(self, name: str, device: Device, *, is_first: bool) -> None:
         watch = Watch(self._folder.root / device.path)
         self._watches[name] = device, watch
+        was_waiting = name in self._waiting_for_run
         self._waiting_for_run.discard(name)
         try:
             loaded = self._loader.load(name, device)
         except RunInProgress as reason:
             self._loader.enable(name)
             self._waiting_for_run.add(name)
-            say(f"{device.path} will be loaded after the run: {reason}")
+            if not was_waiting:
+                say(f"{device.path} will be loaded after the run and its queue: {reason}")
         except (ConfigError, DeployFailed, OSError) as error:
             watch.include_libraries()
             self._errors[name] = str(error)
@@ -143,6 +147,13 @@ class Session:
             if name in self._waiting_for_run and last == "state" and reading.is_good and reading.value != "running":
                 with self._folder.editing():
                     self._reload(name, self._watches[name][0], is_first=False)
+
+    def _report_paused_work(self) -> None:
+        listed = self._lab._execute(self._lab._session.call("OutageService/ListSuspendedWork")).work
+        paused = {work.name: work for work in listed if work.state == "paused"}
+        for name in sorted(paused.keys() - self._paused):
+            say(f"{paused[name].description}: paused, because {paused[name].cause}; to continue, run `labkeeper outage resume {name}`")
+        self._paused = set(paused)
 
     def stop(self, *, leave_outputs: bool) -> bool:
         """Returns whether the lab was brought to rest, if that was needed."""
