@@ -5,8 +5,10 @@
   let { address }: { address: Address } = $props();
 
   $effect(() => {
-    address.hasUnsavedForm = true;
-    return () => ([address.hasUnsavedForm, address.held] = [false, undefined]);
+    // The properties cannot be read once the form is gone.
+    const guarded = address;
+    guarded.hasUnsavedForm = true;
+    return () => ([guarded.hasUnsavedForm, guarded.held] = [false, undefined]);
   });
   const stay = () => (address.held = undefined);
 </script>
