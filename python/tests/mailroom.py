@@ -72,3 +72,11 @@ class Fragile(Computed):
     @timer
     def switch_on(self) -> None:
         self.lab.set("hall/counter/number", 1)
+
+    @action
+    def reset_soon(self) -> None:
+        self.reset.start()
+
+    @timer
+    def reset(self) -> None:
+        self.number = 0

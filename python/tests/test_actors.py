@@ -211,6 +211,8 @@ def test_power_cut_pauses_a_timer_and_a_failing_start_expires_a_setpoint(tmp_pat
         alarm(lab, "system/outage/site")
         assert "Timer switch_on of the actor fragile" in site.cli("outage")
         lab.set(number, 6, wait="verified")
+        lab.run("hall/fragile/reset_soon")
+        good(lab, number, lambda value: value == 0)
         assert good(lab, "hall/counter/number") == 0
         site.cli("outage", "resume", "actor/fragile")
         good(lab, "hall/counter/number", lambda count: count == 1)

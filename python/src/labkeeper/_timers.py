@@ -58,7 +58,10 @@ class Timer:
             ...     def keep_on(self) -> None:
             ...         self.switch_off.start("10min")
         """
-        setattr(self._actor, self._action.due_tag, _now(self._actor) + seconds(after))
+        due = _now(self._actor) + seconds(after)
+        setattr(self._actor, self._action.due_tag, due)
+        if self._actor._timers:
+            self._actor._timers.started[self._action.name] = due
 
     def cancel(self) -> None:
         """Stops the timer. Its method is not called, even if the expiry is already in the mailbox.
@@ -169,6 +172,8 @@ class TimerThread:
         self._names = [name for name, member in members(type(actor)).items() if isinstance(member, TimerAction)]
         # For each timer whose last expiry has failed: the error, and when it is sent again.
         self._failures: dict[str, tuple[str, float]] = {}
+        # The due times that this process has set. A pause after an outage does not apply to them.
+        self.started: dict[str, float] = {}
         if self._names:
             threading.Thread(target=self._run, name="timers", daemon=True).start()
 
@@ -193,7 +198,7 @@ class TimerThread:
             return False
 
     def _send(self, name: str) -> None:
-        if self._is_suspended():
+        if self.started.get(name) != getattr(self._actor, f"{name}_due") and self._is_suspended():
             time.sleep(_PAUSE_CHECK_S)
             return
         tag = self._actor._tag_path(name)

@@ -43,8 +43,14 @@ impl Machine {
             return false;
         }
         let outage = Name::new(record.tag.device()).ok().and_then(|actor| self.suspension(&Work::Actor(actor)));
-        let is_expiry = || record.accepted == Some(Value::Bool(false)) && self.due_tag(&record.tag).is_some();
-        outage.is_some_and(|outage| record.log_index < outage.index || is_expiry())
+        let is_earlier_timer = || self.due_tag(&record.tag).is_some_and(|due| !self.was_set_since_takeover(&due));
+        outage.is_some_and(|outage| record.log_index < outage.index || (record.accepted == Some(Value::Bool(false)) && is_earlier_timer()))
+    }
+
+    /// A timer that a new message has started does not wait. It may have to switch off what that message has switched on.
+    fn was_set_since_takeover(&self, due: &TagPath) -> bool {
+        let time = self.setpoints.get(due).and_then(|setpoint| setpoint.time);
+        time.zip(self.takeovers_of(due.segment()).next()).is_some_and(|(time, takeover)| time > takeover.assigned)
     }
 
     /// Cancels the timers and the suspended messages of an actor.
