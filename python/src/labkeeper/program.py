@@ -84,10 +84,7 @@ class Computed(Driver):
             if self._tag_path(name) not in own_tags:
                 raise ConfigError(f"the kept tag {name} is not configured; add it with `labkeeper driver tags`")
             reading = own_tags[self._tag_path(name)]
-            # From feature level 4 on, such a setpoint remains only if the tag had no earlier one.
-            if enum_name("CommandState", reading.setpoint.state) in _UNDELIVERED and not (
-                isinstance(self, Program) and name in _CONTROL_TAGS
-            ):
+            if _is_undelivered(reading) and not (isinstance(self, Program) and name in _CONTROL_TAGS):
                 continue
             if (value := _stored_value(member, reading)) is not None:
                 vars(self)[name] = member.plain(value)
@@ -115,6 +112,12 @@ class Computed(Driver):
         if not (self._transactions and self._transactions.assign(name, value)):
             places = "a program's run(), or from feature level 4 in an actor's action or timer that is not a stop or a safe value"
             raise RuntimeError(f"{name} is stored by the site, and can be assigned only in {places}")
+
+
+def _is_undelivered(reading: Message) -> bool:
+    """Whether a `TagReading` has a setpoint that never took effect, and that no safe value has replaced."""
+    was_made_safe = enum_name("ReconcileOutcome", reading.drift.outcome) == "driven_safe"
+    return enum_name("CommandState", reading.setpoint.state) in _UNDELIVERED and not was_made_safe
 
 
 def _stored_value(member: Kept[Any], reading: Message) -> Any:

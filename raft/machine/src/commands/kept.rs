@@ -4,11 +4,14 @@
 //! was told that nothing was written. The command therefore carries the previous value, in [`TagCommand::probe_before`].
 
 use crate::audit::SYSTEM_ACTOR;
+use crate::commands::CommandPhase;
 use crate::commands::lifecycle::is_set_by;
 use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Machine, ReconcileOutcome, TagCommand};
+use labkeeper_model::site::TagSpec;
 use labkeeper_model::{CommandState, Name, TagPath, Value};
+use std::sync::Arc;
 
 /// The tags of a program whose undelivered setpoints have their own rules, in `run_records`.
 const CONTROL_TAGS: [&str; 2] = ["running", "progress"];
@@ -19,14 +22,18 @@ pub(crate) const fn is_undelivered(state: CommandState) -> bool {
 }
 
 impl Machine {
-    /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is another kind of tag.
-    pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
+    fn kept_spec(&self, tag: &TagPath) -> Option<&TagSpec> {
         let (device, spec) = self.site.tag(tag).filter(|(device, _)| device.python.is_some())?;
         let is_control_tag = device.has_program_tags() && CONTROL_TAGS.contains(&tag.tag());
         if self.feature_level() < FeatureLevel::Four || is_control_tag || !is_program(&self.site, &Name::new(tag.device()).ok()?) {
             return None;
         }
-        let setpoint = self.setpoints.get(tag)?;
+        Some(spec)
+    }
+
+    /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is another kind of tag.
+    pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
+        let (spec, setpoint) = (self.kept_spec(tag)?, self.setpoints.get(tag)?);
         if self.drifts.get(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
             return spec.safe.clone();
         }
@@ -35,6 +42,16 @@ impl Machine {
             state if is_undelivered(state) => None,
             _ => Some(setpoint.value.clone()),
         }
+    }
+
+    /// Records the safe value that an interlock has written as the previous value of a waiting setpoint. Its undoing must not undo the trip.
+    pub(crate) fn keep_safe_value(&mut self, tag: &TagPath, safe: &Value) {
+        let is_waiting =
+            self.kept_spec(tag).is_some() && self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state == CommandState::Committed);
+        let Some(id) = self.outstanding_setpoint_command(tag).filter(|_| is_waiting) else { return };
+        let Some(mut record) = self.commands.remove(&id) else { return };
+        Arc::make_mut(&mut record).probe_before = Some(safe.clone());
+        self.commands.insert(record, CommandPhase::Outstanding);
     }
 
     /// Makes the previous value the setpoint again, if this command of a kept tag has just ended without being sent.

@@ -104,6 +104,7 @@ impl Machine {
     /// Records that a tag was forced to its safe value. If that differs from the setpoint, it is shown as a drift, as after a takeover.
     fn record_forced_tag(&mut self, interlock: &Name, tag: &TagPath, epoch: Epoch, effects: &mut Vec<Effect>) {
         let Some(safe) = self.site.tag(tag).and_then(|(_, spec)| spec.accept(spec.safe.as_ref()?).ok()) else { return };
+        self.keep_safe_value(tag, &safe);
         let Some(state) = self.interlocks.states.get_mut(interlock) else { return };
         if !state.forced.insert(tag.clone()) {
             return;

@@ -4,11 +4,12 @@
 
 use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::{
-    ActionRequest, ActionSender, Assignment, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply,
-    RequestOrigin, SetpointRequest, TagCommand,
+    ActionRequest, ActionSender, Assignment, CommandReport, EntryStamp, FeatureLevel, InterlockCommand, LogCommand, Machine, NodeInfo,
+    Operation, Reply, RequestOrigin, SetpointRequest, TagCommand,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, DriverKind, PythonLink, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType,
+    Access, ActionSpec, DeviceSpec, DriverKind, InterlockSpec, InterlockStage, PythonLink, PythonOptions, SegmentSpec, SiteSpec, Source,
+    TagSpec, ValueType,
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
@@ -193,6 +194,37 @@ fn timers_and_earlier_messages_wait_for_a_user_after_a_long_outage() {
         }
         assert_eq!(lab.machine.suspended_work().count(), 0);
     }
+}
+
+#[test]
+fn timer_that_is_started_during_a_pause_expires() {
+    let mut lab = Lab::new();
+    let due = |seconds, revision| vec![Assignment { tag: name("take_due"), ..assign(Value::F64(seconds), revision) }];
+    lab.take(1, "a", ActionSender::Client);
+    lab.report(1, CommandState::Written, due(1_005.0, 0));
+    lab.now = lab.now.saturating_add(Duration::from_secs(600));
+    lab.apply(LogCommand::OpenSession { node: NodeId(1), after: lab.machine.ownership("hall").session, terms: LeaseTerms::default() });
+    lab.now = lab.now.saturating_add(WAIT);
+    lab.take(2, "a", ActionSender::Client);
+    lab.report(2, CommandState::Written, due(1_615.0, 1));
+    lab.send(3, "a", Some(Value::Bool(false)), ActionSender::Client, WAIT);
+    assert!(lab.machine.is_paused_by_outage(&Work::Actor(name("a"))) && !lab.machine.is_suspended(lab.record(3)));
+}
+
+#[test]
+fn undoing_a_setpoint_does_not_undo_a_safe_value() {
+    let (mut lab, mut site) = (Lab::new(), site(&["a"]));
+    site.devices.get_mut("a").and_then(|device| device.tags.get_mut("number")).expect("a tag").safe = Some(Value::I64(0));
+    let (stage, tags, max_age) = (InterlockStage::Interlock, vec![path("a/number")], InterlockSpec::MAX_AGE_DEFAULT);
+    site.interlocks.insert(name("door"), InterlockSpec { stage, require: "true".into(), tags, max_age, ..InterlockSpec::default() });
+    lab.request(Operation::ApplySite { site, expected_version: None });
+    lab.set_number(1, 5);
+    lab.report(1, CommandState::Verified, vec![]);
+    lab.set_number(2, 0);
+    let (epoch, forced) = (lab.machine.ownership("hall").epoch, vec![(name("door"), path("a/number"))]);
+    lab.apply(LogCommand::Interlock(InterlockCommand::Report { node: NodeId(1), segment: "hall".into(), epoch, states: vec![], forced }));
+    lab.report(2, CommandState::Expired, vec![]);
+    assert_eq!(lab.number(), Some(Value::I64(0)));
 }
 
 #[test]
