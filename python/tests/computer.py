@@ -1,6 +1,8 @@
 """A lab computer that has Python and the package, but no `labkeeper` program. With LABKEEPER_WINDOWS, its Python is CPython under wine."""
 
+import atexit
 import contextlib
+import functools
 import os
 import re
 import shutil
@@ -16,6 +18,7 @@ from labkeeper.driver._new import write_project
 
 # The folder that scripts/setup-windows.sh has filled.
 WINDOWS = os.environ.get("LABKEEPER_WINDOWS")
+WINE_ENV = {"WINEPREFIX": f"{WINDOWS}/prefix", "WINEDEBUG": "-all"}
 # Its instrument is a file, which gets a line for each write.
 HEATER = """
 import os
@@ -44,6 +47,15 @@ class Heater(Driver):
 """
 
 
+@functools.cache
+def start_wine():
+    """Starts wine's services once. Otherwise each command would start them, and they would keep its pipes open."""
+    env = os.environ | WINE_ENV
+    atexit.register(subprocess.run, ["wineserver", "--kill"], env=env, timeout=DEADLINE_S)
+    for command in (["wineserver", "--persistent=120"], ["wine", "cmd", "/c", "exit"]):
+        subprocess.run(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, stdin=subprocess.DEVNULL, timeout=DEADLINE_S)
+
+
 class Computer:
     def __init__(self, folder: Path) -> None:
         self.dir, self.port = folder, free_port()
@@ -53,8 +65,8 @@ class Computer:
         self.env["LABKEEPER_CREDENTIALS"] = str(folder / "credentials.toml")
         if WINDOWS:
             self.python = [shutil.which("wine"), f"{WINDOWS}/python/python.exe"]
-            self.env |= {"WINEPREFIX": f"{WINDOWS}/prefix", "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}/python/src"}
-            self.env["PYTHONPYCACHEPREFIX"] = f"Z:{WINDOWS}/pycache"
+            self.env |= WINE_ENV | {"PYTHONPATH": f"Z:{ROOT}/python/src", "PYTHONPYCACHEPREFIX": f"Z:{WINDOWS}/pycache"}
+            start_wine()
         else:
             self.python = [sys.executable]
             # An ASCII locale stands in for the code pages of Windows.

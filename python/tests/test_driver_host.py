@@ -20,7 +20,7 @@ from test_driver_deploy import write_wheel
 import labkeeper
 from labkeeper._first_contact import find_node
 from labkeeper._settings import NODE_NAME, address, tls_context
-from labkeeper._web import GrpcWebCodec, Refusal
+from labkeeper._web import GrpcWebCodec
 from labkeeper.driver import _boot, _lock
 from labkeeper.driver._code import Code
 from labkeeper.driver._host_pairing import parse_code
@@ -30,6 +30,7 @@ from labkeeper.testing._cluster import Cluster, Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
 PASSWORD = "correct horse battery"
+PERMISSION_DENIED, UNAUTHENTICATED = b"7", b"16"
 
 
 @pytest.fixture
@@ -172,15 +173,13 @@ def test_only_an_engineer_of_the_site_pairs_and_a_host_gets_no_rights(pc, tmp_pa
 
         tls = tls_context(node.ca, "the node")
         tls.load_cert_chain(HostFiles(pc.state).pairing)
-        for method, code in [("TagService/GetTags", "LAB8001"), ("PeerService/WatchOwned", "LAB8101")]:
+        for method, status in [("TagService/GetTags", UNAUTHENTICATED), ("PeerService/WatchOwned", PERMISSION_DENIED)]:
             codec = GrpcWebCodec(site.endpoints, "")
             with tls.wrap_socket(socket.create_connection(address(site.endpoints), 60), server_hostname=NODE_NAME) as connection:
                 connection.sendall(codec.request(method, b""))
                 while not codec.is_complete:
                     codec.receive(connection.recv(65536))
-            with pytest.raises(Refusal) as refused:
-                codec.take()
-            assert code in refused.value.code + refused.value.message
+            assert (codec.messages, codec._status[b"grpc-status"]) == ([], status)
 
         # The host accepts neither a client without a certificate, nor one with its own.
         with pc.hosting():
@@ -207,7 +206,7 @@ def test_unpaired_host_stays_with_its_site_and_a_restored_site_reclaims_it(pc, t
         real.nodes["lab-a"].kill()
         with Site(tmp_path / "trial", text, nodes=1, node_toml=LONG_LEASE) as trial, client(trial) as lab:
             assert_is_told(lab, "it belongs to another site")
-            assert lab.set(POWER, 99, expires=1, check=False).error
+            assert lab.set(POWER, 99, expires=1, wait="written", check=False).state == "expired"
         assert "refused lab-a at 127.0.0.1" in pc.log()
         restore(real, tmp_path / "site.lkb")
         with client(real) as lab:

@@ -12,6 +12,8 @@ from xml.sax.saxutils import escape
 
 from ._port import ConfigError
 
+# The commands take a second. This allows for a busy computer.
+_COMMAND_S = 60
 # Both triggers repeat every minute, which restarts a host that has exited. S4U runs the task without a login and stores no password.
 # The defaults would end the task after three days or on battery, and give it a low priority.
 _TASK = """<?xml version="1.0" encoding="UTF-16"?>
@@ -81,6 +83,9 @@ def register(name: str, command: list[str]) -> str:
 
 
 def _run(command: list[str], remedy: str) -> None:
-    result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False)
+    try:
+        result = subprocess.run(command, input="", capture_output=True, text=True, errors="replace", timeout=_COMMAND_S, check=False)
+    except subprocess.TimeoutExpired:
+        raise ConfigError(f"{command[0]} did not finish within {_COMMAND_S} s; {remedy}") from None
     if result.returncode:
         raise ConfigError(f"{command[0]} has failed ({' '.join((result.stderr or result.stdout).split())}); {remedy}")
