@@ -44,7 +44,7 @@ impl Machine {
         }
     }
 
-    /// Records the safe value that an interlock has written as the previous value of a waiting setpoint. Its undoing must not undo the trip.
+    /// Makes the safe value that an interlock has written the previous value of a waiting setpoint. Its expiry must not undo the trip.
     pub(crate) fn keep_safe_value(&mut self, tag: &TagPath, safe: &Value) {
         let is_waiting =
             self.kept_spec(tag).is_some() && self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state == CommandState::Committed);
