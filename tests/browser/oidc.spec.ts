@@ -166,7 +166,7 @@ test('the CLI and Python log in with a code, and a second user countersigns in t
     // The second user stays logged in.
     if (account === 'bob') await page.evaluate(() => sessionStorage.clear());
   }
-  const set = run(LABKEEPER_BIN, ['set', TAG, '120', '--select'], env('bob'));
+  const set = run(LABKEEPER_BIN, ['set', TAG, '120', '--select', '--yes', '--wait', 'verified'], env('bob'));
   await page.goto(new URL(`tags?of=${TAG}`, page.url()).href);
   await button(page, 'Countersign as ada-2').click();
   expect(await set.status, set.output).toBe(0);
