@@ -5,6 +5,7 @@ import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import Mock
 
 import harness
 import pytest
@@ -14,8 +15,9 @@ from rigging import HEAD, good, seen, tool
 from test_actions_site import add_device
 
 import labkeeper
+from labkeeper._wire import pb, to_value
 from labkeeper.driver._code import Code
-from labkeeper.program import Computed, Program, timer
+from labkeeper.program import Computed, Kept, Program, timer
 
 BLOCKS = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs/guides/actors.md").read_text(), re.MULTILINE | re.DOTALL)
 TAKE = "hall/counter/take"
@@ -177,6 +179,19 @@ def test_timer_that_cannot_work_is_refused():
         # Python 3.11 wraps an error of `__set_name__`.
         with pytest.raises((TypeError, RuntimeError)):
             type("Clock", (base,), {"tick": timer(lambda self: None), **more})
+
+
+@pytest.mark.parametrize(("outcome", "power"), [("UNSPECIFIED", 50), ("DRIVEN_SAFE", 0)])
+def test_new_process_ignores_a_failed_setpoint_but_not_a_safe_value(outcome, power):
+    class Heat(Computed):
+        power = Kept(50, safe=0)
+
+    setpoint, drift = {"value": to_value(80), "state": "COMMAND_STATE_FAILED"}, {"outcome": f"RECONCILE_OUTCOME_{outcome}"}
+    actor, lab = Heat(), Mock()
+    lab._execute.return_value.tags = [pb.TagReading(tag="hall/heat/power", setpoint=setpoint, drift=drift)]
+    vars(actor).update(_hello=Mock(device="hall/heat", timeout_ms=1000), _connect=lambda **_: lab)
+    actor.open()
+    assert actor.power == power
 
 
 def test_timer_reports_that_it_needs_level_4(tmp_path, project, monkeypatch):
