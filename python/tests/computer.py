@@ -44,6 +44,10 @@ class Heater(Driver):
     @tag()
     def pid(self) -> int:
         return os.getpid()
+
+    @tag(poll=None)
+    def trace(self) -> list[int]:
+        return list(range(150_000))
 """
 
 

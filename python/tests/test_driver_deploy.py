@@ -11,6 +11,7 @@ import zipfile
 from types import SimpleNamespace
 
 import pytest
+from computer import Computer
 from conftest import LONG_LEASE
 from harness import PROGRAM, ROOT, Site
 from rigging import HEAD, SourceMeter, good, serving, tool
@@ -108,6 +109,22 @@ def test_program_without_a_token_is_not_reported_as_deployed(tmp_path):
         # Without the program `labkeeper`, the command uses the API.
         again = subprocess.run([sys.executable, "-m", "labkeeper.driver", "deploy", program], env=site.env, capture_output=True, text=True)
         assert (again.returncode, "hall/soak has started" in again.stdout) == (0, True), again.stderr
+
+
+def test_python_alone_deploys_a_site_file_to_the_nodes(tmp_path):
+    pc, drivers = Computer(tmp_path / "pc"), str(tmp_path / "drivers")
+    with Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, env={"LABKEEPER_DRIVERS": drivers}) as site:
+        options = ["--endpoint", site.endpoints, "--into", drivers, "--site", "site.toml", "--segment", "hall", "--link", "own"]
+        command = ["driver", "deploy", pc.write_driver(), *options, "--set", f"instrument={pc.instrument}"]
+        (pc.dir / "site.toml").write_text(HEAD.replace("failback", "failbak"), "utf-16")
+        assert re.search("site.toml:3.*failbak", pc.run(*command, status=1))
+        (pc.dir / "site.toml").write_text(HEAD, "utf-16")
+        assert re.search(r"(?s)lab-a has it\n.*applied as version 2", pc.run(*command))
+        assert "no changes" in pc.run(*command)
+        with labkeeper.connect(site.endpoints, timeout=60) as lab:
+            good(lab, "hall/heater/power")
+            lab.set("hall/heater/power", 7, wait="verified")
+    assert pc.writes() == [7]
 
 
 def test_deploy_waits_until_each_node_itself_has_found_the_code(monkeypatch):

@@ -1,5 +1,6 @@
 """A driver host and its site, from a computer without the `labkeeper` program. `make python-windows` repeats these tests under wine."""
 
+import base64
 import random
 import re
 import socket
@@ -14,7 +15,7 @@ import pytest
 from computer import HEATER, Computer
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, released_program, until
-from rigging import HEAD, good, seen
+from rigging import HEAD, good, seen, tool
 from test_driver_deploy import write_wheel
 
 import labkeeper
@@ -30,7 +31,6 @@ from labkeeper.testing._cluster import Cluster, Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
 PASSWORD = "correct horse battery"
-PERMISSION_DENIED, UNAUTHENTICATED = b"7", b"16"
 
 
 @pytest.fixture
@@ -92,6 +92,7 @@ def test_engineer_logs_in_pairs_a_host_and_deploys_to_it(pc, tmp_path):
         with pc.hosting():
             assert re.search(r"(?s)the driver host has it\n.*applied as version 2", deploy(pc))
             assert_controls(lab, pc, 40)
+            assert len(lab.measure("hall/heater/trace").value) == 150_000  # It takes several frames, and many TLS records.
             until(lambda: "driver: setting 40.0 at 10 kΩ" in pc.log(), "the driver's output is in the log")
             assert {"DeployToHost", "pair the driver host"} <= set(re.findall("DeployToHost|pair the driver host", site.cli("audit")))
 
@@ -127,7 +128,7 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             assert_controls(lab, pc, 1)
         pc.pair()
         until(lambda: "over TLS" in pc.log(), "the node has connected again")
-        unused = pc.invite()
+        unused = re.search(r"driver join .* --to \S+", tool("invite", pc.address, **site.env))[0].split()
 
         node = site.nodes["lab-b"] = Node(PROGRAM, tmp_path / "lab-b", site.env, LONG_LEASE, None)
         node.start()
@@ -146,6 +147,9 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             good(lab, POWER)
             site.cli("cluster", "confirm", "hall/**", "--adopt", "--yes")
             assert_controls(lab, pc, 3)
+        restore(site, tmp_path / "site.lkb")
+        socket_path = site.nodes["lab-a"].data / "admin.sock"
+        until(lambda: "lacks the site key" in site.cli("get", POWER, "--json", "--endpoint", socket_path), "the reason is shown")
 
 
 def test_only_an_engineer_of_the_site_pairs_and_a_host_gets_no_rights(pc, tmp_path):
@@ -173,13 +177,15 @@ def test_only_an_engineer_of_the_site_pairs_and_a_host_gets_no_rights(pc, tmp_pa
 
         tls = tls_context(node.ca, "the node")
         tls.load_cert_chain(HostFiles(pc.state).pairing)
-        for method, status in [("TagService/GetTags", UNAUTHENTICATED), ("PeerService/WatchOwned", PERMISSION_DENIED)]:
+        for method, reason in [("TagService/GetTags", b"LAB8001"), ("PeerService/WatchOwned", b"LAB8101")]:
             codec = GrpcWebCodec(site.endpoints, "")
             with tls.wrap_socket(socket.create_connection(address(site.endpoints), 60), server_hostname=NODE_NAME) as connection:
                 connection.sendall(codec.request(method, b""))
                 while not codec.is_complete:
                     codec.receive(connection.recv(65536))
-            assert (codec.messages, codec._status[b"grpc-status"]) == ([], status)
+            # Calls between nodes have the error code in the message, and the others in the details.
+            details = base64.b64decode(codec._status.get(b"grpc-status-details-bin", b"") + b"==")
+            assert not codec.messages and reason in codec._status[b"grpc-message"] + details
 
         # The host accepts neither a client without a certificate, nor one with its own.
         with pc.hosting():
@@ -288,7 +294,7 @@ def test_at_boot_registers_the_same_command_with_systemd(tmp_path, monkeypatch):
         (tmp_path / program).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    _boot.register("labkeeper-host-7520", ["/opt/my lab/python", "--set", 'text="50%" $HOME\\'])
+    _boot.register("labkeeper-host-7520", ["/opt/my lab/python", "--set", 'text="50%" $HOME\\'], tmp_path)
     unit = (tmp_path / "systemd/user/labkeeper-host-7520.service").read_text()
     assert 'ExecStart="/opt/my lab/python" "--set" "text=\\"50%%\\" $$HOME\\\\"\n' in unit
     calls = ["loginctl enable-linger", "systemctl --user daemon-reload", "systemctl --user enable --now labkeeper-host-7520"]

@@ -77,7 +77,8 @@ def test_at_boot_passes_a_task_whose_command_runs_the_host(pc):
     # Wine's Task Scheduler does not run tasks. This records the call instead, and the test runs the task's command line itself.
     script = (
         "import shutil, sys; from labkeeper.driver import __main__, _boot; "
-        "_boot._run = lambda command, _: (print(*command[:5]), shutil.copy(command[5], 'task.xml')); __main__.main()"
+        "_boot._run = lambda command, _: (print(*command[:5]), command[0] == 'icacls' or shutil.copy(command[5], 'task.xml')); "
+        "__main__.main()"
     )
     options = ["--listen", pc.address, "--state", "my state", "--set", 'instrument=a "b" & <c>', "--at-boot"]
     assert f"schtasks /Create /TN labkeeper-host-{pc.port} /XML" in pc.run_python("-c", script, "host", pc.write_driver(), *options)

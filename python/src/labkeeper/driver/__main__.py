@@ -287,7 +287,7 @@ def host(args: argparse.Namespace) -> None:
             print(f"{f'{code.title} ({code.digest()})' if code else 'the paired host'} is at host://{server.address}", flush=True)
             server.serve_forever()
     command = [sys.executable, "-P", "-m", "labkeeper.driver", *(word for word in args.words if word != "--at-boot")]
-    undo = _boot.register(f"labkeeper-host-{server.server_address[1]}", command)
+    undo = _boot.register(f"labkeeper-host-{server.server_address[1]}", command, files.folder)
     print(f"the host starts now and at each boot, and logs to {files.log}; to undo this, run:\n  {undo}")
 
 

@@ -63,10 +63,12 @@ def unit_text(command: list[str], folder: Path) -> str:
     return _UNIT.format(command=" ".join(f'"{word.translate(escapes)}"' for word in command), folder=str(folder).replace("%", "%%"))
 
 
-def register(name: str, command: list[str]) -> str:
-    """Starts the command now and at each boot, in the present directory. Returns the commands that undo this."""
+def register(name: str, command: list[str], files: Path) -> str:
+    """Starts the command now and at each boot, in the present directory. It uses the folder `files`. Returns how to undo this."""
     if sys.platform == "win32":
         user = "\\".join(filter(None, (os.environ.get("USERDOMAIN"), getpass.getuser())))
+        # A folder that was created in an administrator's terminal belongs to that group, and the task runs without its rights.
+        _run(["icacls", str(files), "/grant", f"{user}:(OI)(CI)F"], "run this as the user who has created that folder")
         with tempfile.TemporaryDirectory() as scratch:
             (file := Path(scratch, "task.xml")).write_text(task_xml(user, command, Path.cwd()), "utf-16")
             _run(["schtasks", "/Create", "/TN", name, "/XML", str(file), "/F"], "run this in a terminal that was opened as administrator")

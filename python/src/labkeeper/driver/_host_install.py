@@ -9,7 +9,6 @@ N counts the installations of a digest. Nothing is renamed or replaced, because 
 
 from __future__ import annotations
 
-import collections
 import io
 import json
 import logging
@@ -40,6 +39,8 @@ PROGRESS_S = 10.0
 PACKAGES_MAX_S = 1800.0
 # A node gives an import the same time.
 IMPORT_MAX_S = 30.0
+# The last output is there at once, unless a program that has left the process tree holds the pipe.
+_LAST_OUTPUT_S = 2.0
 
 _one_at_a_time = threading.Lock()
 
@@ -121,35 +122,39 @@ def _declared_tags(folder: Path, arguments: list[str], show: Callable[[str], Non
 def _run_step(arguments: list[str], packages: Path | None, limit_s: float, show: Callable[[str], None]) -> None:
     """Runs `_main` in another process, and shows its output. Raises with its last line if it fails."""
     lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
-    last, deadline = collections.deque(["the installation has failed"], maxlen=1), time.monotonic() + limit_s
-    step = ProcessTree(__name__, arguments, packages, pipes_stderr=True)
+    last, deadline = "the installation has failed", time.monotonic() + limit_s
+    step, succeeded = ProcessTree(__name__, arguments, packages, pipes_stderr=True), threading.Event()
+    output = threading.Thread(target=forward_lines, args=(step.child.stderr, lines.put), daemon=True)
 
-    def collect() -> None:
-        assert step.child.stderr
-        forward_lines(step.child.stderr, lines.put)
+    def await_result() -> None:
+        # The end of the output would come too late, because a library may start a program that keeps that pipe open.
+        assert step.child.stdin and step.child.stdout
+        with step.child.stdin, step.child.stdout:
+            if step.child.stdout.read(2) == b"OK":
+                succeeded.set()
+        step.kill()
+        output.join(_LAST_OUTPUT_S)
         lines.put(None)
 
     try:
-        threading.Thread(target=collect, daemon=True).start()
-        while True:
-            try:
-                line = lines.get(timeout=PROGRESS_S)
-            except queue.Empty:
-                line = "still installing"
-            if line is None:
-                break
+        output.start()
+        threading.Thread(target=await_result, daemon=True).start()
+        while (line := _next_line(lines)) is not None:
             if time.monotonic() > deadline:
                 raise ConfigError(f"the step `{arguments[0]}` did not finish within {limit_s:g} s")
             if line:
-                last.append(line)
-                show(line)
-        assert step.child.stdout
-        if step.child.stdout.read(2) != b"OK":
-            raise ConfigError(last[0])
+                show(last := line)
     finally:
         step.kill()
-        for pipe in filter(None, (step.child.stdin, step.child.stdout)):
-            pipe.close()
+    if not succeeded.is_set():
+        raise ConfigError(last)
+
+
+def _next_line(lines: queue.SimpleQueue[str | None]) -> str | None:
+    try:
+        return lines.get(timeout=PROGRESS_S)
+    except queue.Empty:
+        return "still installing"
 
 
 def _main(step: str, folder: Path, arguments: list[str]) -> None:
