@@ -81,6 +81,9 @@ pub trait Descriptor: Sync {
         false
     }
 
+    /// Removes the optional keys that only repeat the driver's default, so that writing one out is no change.
+    fn omit_defaults(&self, _device: &mut DeviceSpec) {}
+
     /// Finds the addresses at which the device accepts connections, without connecting. `source` is the local address for a search.
     fn locate<'a>(&self, device: &'a DeviceSpec, _source: Option<IpAddr>) -> BoxFuture<'a, Vec<SocketAddr>> {
         Box::pin(crate::path::resolve(&device.address))

@@ -21,6 +21,13 @@ impl Descriptor for Modbus {
         if device.driver == DriverKind::ModbusRtu { Capabilities::of_shared_line(device) } else { Capabilities::of_instrument(device) }
     }
 
+    /// The default pause of RTU is not omitted, because it outweighs a shorter pause of another device at the address.
+    fn omit_defaults(&self, device: &mut DeviceSpec) {
+        if device.driver == DriverKind::ModbusTcp {
+            device.modbus.pause = device.modbus.pause.filter(|pause| !pause.is_zero());
+        }
+    }
+
     /// Returns one number for each register or bit.
     fn probe_answers(&self, response: String) -> Vec<String> {
         let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(&response) else { return vec![response] };

@@ -7,7 +7,7 @@
 //! | all changed or removed | closed, and opened again if needed | closed in order |
 
 use labkeeper_drivers::descriptor;
-use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, Priority, SiteSpec, TagDisplay, has_same_reading};
+use labkeeper_model::site::{DeviceSpec, Fencing, Priority, SiteSpec, TagDisplay, has_same_reading};
 use labkeeper_model::{Name, TagPath};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,8 +103,7 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.record = None;
         tag.was.clear();
     }
-    // No pause is the default without RTU framing.
-    device.modbus.pause = device.modbus.pause.filter(|pause| !pause.is_zero() || device.driver == DriverKind::ModbusRtu);
+    descriptor(&device).omit_defaults(&mut device);
     DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, simulate: None, ..device }
 }
 
@@ -115,7 +114,7 @@ fn gate(device: &DeviceSpec) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{Access, TagSpec};
+    use labkeeper_model::site::{Access, DriverKind, TagSpec};
     use std::time::Duration;
 
     /// Returns whether all devices keep running, and whether the connection stays open, when one device is changed.
