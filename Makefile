@@ -229,7 +229,7 @@ python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, 
 .PHONY: python-windows
 python-windows: build python-package ## test driver hosts, login and deploy with CPython for Windows under wine (needs root and micromamba)
 	@$(STEP) "wine and CPython for Windows" scripts/setup-windows.sh
-	@$(STEP) "Windows" $(IN_MEMORY) LABKEEPER_WINDOWS=$(CURDIR)/target/windows $(IN_PYTHON) -m pytest tests/test_driver_host.py tests/windows_only.py
+	@$(STEP) "Windows" $(IN_MEMORY) LABKEEPER_WINDOWS=$(CURDIR)/target/windows $(IN_PYTHON) -m pytest --timeout 600 tests/test_driver_host.py tests/windows_only.py
 
 python-programs: build python-package ## kill and freeze the node of a running program at each of its steps
 	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py

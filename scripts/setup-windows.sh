@@ -17,6 +17,8 @@ if [ ! -e "$windows/python/python.exe" ]; then
         rm -r "$windows/python/lib"
     fi
 fi
+# pip asks this module for the version of Windows, and wine 8 lacks a function that it calls. Python also works without it.
+rm -f "$windows/python/DLLs/_wmi.pyd"
 if [ ! -d "$windows/python/Lib/site-packages/h11" ]; then
     python/.venv/bin/pip install --quiet --disable-pip-version-check --target "$windows/python/Lib/site-packages" --upgrade \
         --platform win_amd64 --python-version 3.12 --only-binary :all: --constraint python/requirements.txt h11 protobuf
