@@ -148,8 +148,9 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             site.cli("cluster", "confirm", "hall/**", "--adopt", "--yes")
             assert_controls(lab, pc, 3)
         restore(site, tmp_path / "site.lkb")
-        socket_path = site.nodes["lab-a"].data / "admin.sock"
-        until(lambda: "lacks the site key" in site.cli("get", POWER, "--json", "--endpoint", socket_path), "the reason is shown")
+        # The node opens admin.sock after its port, so the first calls may fail.
+        get = [PROGRAM, "get", POWER, "--json", "--endpoint", site.nodes["lab-a"].data / "admin.sock"]
+        until(lambda: b"lacks the site key" in subprocess.run(get, env=site.env, capture_output=True).stdout, "the reason is shown")
 
 
 def test_only_an_engineer_of_the_site_pairs_and_a_host_gets_no_rights(pc, tmp_path):
