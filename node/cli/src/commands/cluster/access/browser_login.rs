@@ -1,5 +1,6 @@
 //! `labkeeper login --browser`: prints a code, and waits until the user has approved it in the web UI. The browser may be on any machine.
 
+use crate::client::failure::FailureKind;
 use crate::client::{Client, Retry};
 use crate::error::CliError;
 use crate::output::note;
@@ -25,14 +26,22 @@ pub(super) async fn begin_session(client: &Client) -> Result<(String, v1::WhoAmI
     note(format!("waiting for up to {WAIT_MINUTES} minutes"));
     let request = v1::PollBrowserLoginRequest { secret };
     let until = Instant::now() + Duration::from_secs(60 * WAIT_MINUTES);
+    let mut is_interrupted = false;
     while Instant::now() < until {
         sleep(POLL_INTERVAL).await;
         let poll = client.call(Retry::Idempotent, async |channel, _| {
             OidcServiceClient::new(channel).poll_browser_login(request.clone()).await.map(Response::into_inner)
         });
-        let session = poll.await?;
-        if !session.token.is_empty() {
-            return Ok((session.token, session.you.unwrap_or_default()));
+        match poll.await {
+            Ok(session) if session.token.is_empty() => is_interrupted = false,
+            Ok(session) => return Ok((session.token, session.you.unwrap_or_default())),
+            Err(failure) if failure.kind == FailureKind::Final => return Err(failure.into()),
+            Err(_) if is_interrupted => {}
+            // No node keeps anything about the login, so the code outlasts a restart.
+            Err(failure) => {
+                note(format!("{}; still waiting, and the web UI of any node accepts the code", failure.error.message));
+                is_interrupted = true;
+            }
         }
     }
     let message = format!("the code {code} was not approved within {WAIT_MINUTES} minutes");
