@@ -34,8 +34,13 @@ const DEPLOY_SILENCE_MAX: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: u64 = 3 << 20;
 const PEER: &str = "driver host";
 
+/// The start of the name of each secret that holds a pairing.
+pub const PAIRING_PREFIX: &str = "host.";
+/// The start of the name of each secret that holds an unused pairing code.
+pub const PAIRING_CODE_PREFIX: &str = "host-code.";
+
 /// What a node presents to a driver host. It does not implement `Debug`, which would print the key.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct HostLogin {
     /// The id with which the site was first initialized.
     pub site: String,
@@ -43,6 +48,8 @@ pub struct HostLogin {
     pub level: u32,
     /// For a paired host, as PEM: the host's certificate, the site's certificate for that host, and the key of the latter.
     pub keys: Option<String>,
+    /// Returns whether the host has since been paired or unpaired. It is called every second, and must not block.
+    pub has_changed: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// Opens a connection on which the host serves this node. For a paired host, it also returns the state of TLS.
@@ -170,5 +177,16 @@ impl HostDeployment {
             Some(("DOWN", reason)) => Err(DriverError::permanent(format!("the driver host at {address} reports: {reason}"))),
             _ => Err(lost(address, "its response is incomplete")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sites store this format in their secrets, so the file must never change. No host has its keys.
+    #[test]
+    fn stored_pairing_is_usable() {
+        assert_eq!(tls_config(include_str!("pairing.v7")).err().map(|error| error.to_string()), None);
     }
 }

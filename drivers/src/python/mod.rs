@@ -21,7 +21,7 @@ mod pushes;
 mod wire;
 
 pub use driver::PythonBus;
-pub use host::{HostDeployment, HostLogin, HostPackage, HostProgress};
+pub use host::{HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX};
 pub use process::{InstalledDrivers, run_driver_process};
 
 use futures::future::BoxFuture;
@@ -52,7 +52,7 @@ pub struct PythonAccess {
     pub launcher: Option<PathBuf>,
     /// Returns the credentials of a program. Called each time a program starts.
     pub credentials: Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
-    /// Called at each connection to a driver host, and then every second.
+    /// Called at each connection to a driver host.
     pub host_login: HostLoginSource,
     /// Returns the remaining time of the owner's lease if it is not renewed. It must not block.
     pub lease_remaining: Arc<dyn Fn() -> Duration + Send + Sync>,

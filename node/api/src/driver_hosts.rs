@@ -17,22 +17,21 @@ use crate::services::Services;
 use crate::timeouts::COMMIT_TIMEOUT;
 use crate::wire::{key_error, propose_error};
 use futures::stream::{self, BoxStream, StreamExt as _};
-use labkeeper_field::driver_hosts::{DriverError, HostDeployment, HostLogin, HostPackage, HostProgress};
+use labkeeper_field::driver_hosts::{
+    DriverError, HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX,
+};
 use labkeeper_keys::{Fingerprint, HostPairing, JoinCode};
 use labkeeper_machine::access::{AccessOp, AuthenticatedCaller, Authentication};
 use labkeeper_machine::cluster::keys::INVITE_LIFETIME_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::Permission;
-use labkeeper_model::site::PythonOptions;
+use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions};
 use labkeeper_model::{ErrorCode, NAME_LEN_MAX, Name};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use std::time::Duration;
 use tokio::time::Instant;
-
-const CODE_PREFIX: &str = "host-code.";
-const PAIRING_PREFIX: &str = "host.";
 
 /// Creates a pairing code.
 ///
@@ -141,12 +140,25 @@ fn host_error(error: &DriverError) -> ApiError {
 /// # Errors
 /// Returns a message with the remedy if the host is paired, but this node cannot decrypt the pairing.
 pub fn login(cluster: &Cluster, address: &str) -> Result<HostLogin, String> {
+    let (state, name) = (cluster.clone(), pairing_name(address));
+    let read_pairing = move || state.read(|machine| machine.access().secrets.get(name.as_ref()?).cloned());
+    // It is read before the keys, so that a change in between also ends the connection.
+    let pairing = read_pairing();
     let keys = pairing_name(address).map_or(Ok(None), |name| decrypt(cluster, &name)).map_err(|_| {
         format!(
             "this node lacks the site key for the pairing with the driver host at {address}; pair it again with `labkeeper driver invite`"
         )
     })?;
-    Ok(HostLogin { site: site_id(cluster), level: cluster.read(Machine::feature_level).number(), keys })
+    let level = cluster.read(Machine::feature_level).number();
+    Ok(HostLogin { site: site_id(cluster), level, keys, has_changed: Some(Box::new(move || read_pairing() != pairing)) })
+}
+
+/// Returns the configured device whose driver host has its pairing in this secret, as `SEGMENT/DEVICE`.
+pub(crate) fn device_of_pairing(cluster: &Cluster, secret: &Name) -> Option<String> {
+    let is_hosted = |device: &DeviceSpec| device.python.as_ref().is_some_and(|python| python.link == PythonLink::Host);
+    let site = cluster.read(|machine| machine.site().clone());
+    let found = site.devices.iter().find(|(_, device)| is_hosted(device) && pairing_name(&device.address).as_ref() == Some(secret));
+    found.map(|(name, device)| format!("{}/{name}", device.segment))
 }
 
 /// Commits a step of a pairing. The host is not a user, so the node acts under its own name.
@@ -169,7 +181,7 @@ fn site_id(cluster: &Cluster) -> String {
 /// Returns the codes that are older than the longest lifetime.
 fn expired_codes(cluster: &Cluster) -> Vec<Name> {
     cluster.read(|machine| {
-        let codes = machine.access().secrets.iter().filter(|(name, _)| name.as_str().starts_with(CODE_PREFIX));
+        let codes = machine.access().secrets.iter().filter(|(name, _)| name.as_str().starts_with(PAIRING_CODE_PREFIX));
         let expired = codes.filter(|(_, secret)| machine.time().saturating_since(secret.set_at) > INVITE_LIFETIME_MAX);
         expired.map(|(name, _)| name.clone()).collect()
     })
@@ -194,7 +206,7 @@ fn parse_code(text: &str) -> Option<(i64, &str)> {
 
 fn code_name(secret: &[u8]) -> Name {
     let hash = hex::encode(&Fingerprint::of(secret).0[..16]);
-    Name::new(&format!("{CODE_PREFIX}{hash}")).expect("the prefix and 32 digits are a valid name")
+    Name::new(&format!("{PAIRING_CODE_PREFIX}{hash}")).expect("the prefix and 32 digits are a valid name")
 }
 
 /// Returns `None` if the address is too long for a name, or has characters that no address has.
@@ -206,13 +218,14 @@ fn pairing_name(address: &str) -> Option<Name> {
 mod tests {
     use super::*;
 
-    /// The names are stored, so they must not change.
+    /// The names and the value of a code are stored, so they must not change.
     #[test]
-    fn secrets_have_stable_names() {
+    fn secrets_have_stable_formats() {
         let name = |address: &str| pairing_name(address).map(|name| name.to_string());
         assert_eq!(name("Laser-PC.lab:7520").as_deref(), Some("host.laser-pc.lab_7520"));
         assert_eq!(name("[fd00::5]:7520").as_deref(), Some("host._fd00__5__7520"));
         assert_eq!([name("a b:1"), name(&"a".repeat(60))], [None, None]);
         assert_eq!(code_name(b"").as_str(), "host-code.e3b0c44298fc1c149afbf4c8996fb924");
+        assert_eq!(parse_code("1700000000000 [fd00::5]:7520"), Some((1_700_000_000_000, "[fd00::5]:7520")));
     }
 }

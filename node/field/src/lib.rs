@@ -37,7 +37,7 @@ pub use labkeeper_ownership::earlier_trips::may_have_been_made_safe;
 /// Connections to driver hosts, outside a bus.
 pub mod driver_hosts {
     pub use labkeeper_drivers::DriverError;
-    pub use labkeeper_drivers::python::{HostDeployment, HostLogin, HostPackage, HostProgress};
+    pub use labkeeper_drivers::python::{HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX};
 }
 
 /// The types with which the API reads a device whose tags a user is choosing.

@@ -243,11 +243,12 @@ impl PythonDriver {
 
     /// Connects to the device's driver host. The connection ends when the host's pairing is changed or removed.
     async fn connect_to_host(&self) -> Result<Port, DriverError> {
-        let (host_login, address) = (Arc::clone(&self.options.protocols.python.host_login), self.device.address.clone());
-        let login = host_login(&address).map_err(DriverError::unreachable)?;
+        let login = (self.options.protocols.python.host_login)(&self.device.address).map_err(DriverError::unreachable)?;
         let (stream, tls) = host::connect(&self.link, &login).await?;
         let port = stream.into_std().and_then(|socket| Port::open(socket.into(), tls, || 0)).map_err(|error| cannot_start_error(&error))?;
-        port.close_when(move || !host_login(&address).is_ok_and(|current| current.keys == login.keys));
+        if let Some(has_changed) = login.has_changed {
+            port.close_when(has_changed);
+        }
         Ok(port)
     }
 

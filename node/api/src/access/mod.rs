@@ -6,6 +6,7 @@ pub(crate) mod wire;
 
 use crate::auth::{bearer_token, caller};
 use crate::commit::{commit_and_wait, with_request_id};
+use crate::driver_hosts::device_of_pairing;
 use crate::error::ApiError;
 use crate::services::Services;
 use labkeeper_host::clock;
@@ -166,6 +167,10 @@ pub async fn set_secret(services: &Services, request: v1::SetSecretRequest) -> A
     if value.is_empty() {
         return Err(bad_request("value: empty").into());
     }
+    if let Some(device) = device_of_pairing(&services.cluster, &name) {
+        let message = format!("name: it is reserved for the pairing with the driver host of {device}; use `labkeeper driver invite`");
+        return Err(bad_request(&message).into());
+    }
     services.require_keys()?;
     let encrypted = services
         .cluster
@@ -177,7 +182,16 @@ pub async fn set_secret(services: &Services, request: v1::SetSecretRequest) -> A
 
 pub async fn remove_secret(services: &Services, request: v1::RemoveSecretRequest) -> AccessOpResult {
     let v1::RemoveSecretRequest { name, reason, id } = request;
-    services.commit_access_op(AccessOp::RemoveSecret { name: parse_name("name", &name)? }, &reason, &id).await
+    let name = parse_name("name", &name)?;
+    // No key of site.toml names a pairing, so it looks like an unused secret.
+    if let Some(device) = device_of_pairing(&services.cluster, &name).filter(|_| reason.trim().is_empty()) {
+        let message = format!(
+            "reason: needed, because {name} is the pairing with the driver host of {device}. Without it, the site cannot reach that \
+             device, and its outputs keep their values"
+        );
+        return Err(bad_request(&message).into());
+    }
+    services.commit_access_op(AccessOp::RemoveSecret { name }, &reason, &id).await
 }
 
 impl Services {

@@ -8,7 +8,7 @@
 //! person's code logs no user in. The node itself never redirects a browser.
 
 use super::provider::form;
-use super::{REDIRECT_PAGE, SECRET_NAME, claims, current_provider, derive, id_token, new_secret, refused};
+use super::{REDIRECT_PAGE, claims, client_secret, current_provider, derive, id_token, new_secret, refused};
 use crate::access::{RpcResult, require_encryption};
 use crate::auth::host_names::{host_of, is_loopback};
 use crate::auth::{caller, secret};
@@ -110,15 +110,6 @@ async fn verified_claims(
         claims::merge(&mut claims, client.userinfo(url, &tokens.access_token).await?)?;
     }
     Ok(claims)
-}
-
-fn client_secret(services: &Services, provider: &OidcProvider) -> Result<String, ApiError> {
-    if provider.encrypted_secret.is_empty() {
-        return Ok(String::new());
-    }
-    let bytes = services.cluster.keyring().decrypt_secret(SECRET_NAME, &provider.encrypted_secret);
-    let undecryptable = |_| ApiError::new(ErrorCode::OidcProviderFailed, "this node cannot decrypt the client secret; set it again");
-    Ok(String::from_utf8_lossy(&bytes.map_err(undecryptable)?).into_owned())
 }
 
 /// Checks that the provider would send the browser to this site. The provider checks that too, but its list may contain wildcards.

@@ -49,7 +49,7 @@ pub async fn get(services: &Services, _: v1::GetOidcRequest) -> RpcResult<v1::Ge
 }
 
 pub async fn set_provider(services: &Services, request: v1::SetOidcProviderRequest) -> AccessOpResult {
-    let v1::SetOidcProviderRequest { provider, client_secret, reason, id } = require_encryption(request)?;
+    let v1::SetOidcProviderRequest { provider, client_secret: given_secret, reason, id } = require_encryption(request)?;
     services.require_keys()?;
     require_level(services).await?;
     let mut provider = provider.map(provider_from_wire);
@@ -57,7 +57,7 @@ pub async fn set_provider(services: &Services, request: v1::SetOidcProviderReque
         if !provider.scopes.split(' ').any(|scope| scope == "openid") {
             return Err(bad_request("scopes: must include openid").into());
         }
-        provider.encrypted_secret = encrypted_secret(services, provider, client_secret)?;
+        provider.encrypted_secret = encrypted_secret(services, provider, given_secret)?;
         // A mistyped issuer would end the sessions and tokens of all users of the right one.
         services.cluster.auth().oidc.discover(&provider.issuer).await?;
     }
@@ -79,16 +79,30 @@ async fn require_level(services: &Services) -> Result<(), ApiError> {
 }
 
 /// Encrypts a new client secret. Without one, returns the stored secret, but never for another provider or client.
-fn encrypted_secret(services: &Services, provider: &OidcProvider, client_secret: Option<String>) -> Result<Vec<u8>, ApiError> {
-    let Some(secret) = client_secret else {
+fn encrypted_secret(services: &Services, provider: &OidcProvider, given_secret: Option<String>) -> Result<Vec<u8>, ApiError> {
+    let Some(secret) = given_secret else {
         let stored = services.cluster.read(|machine| machine.access().oidc_provider.clone());
         let stored = stored.filter(|stored| stored.issuer == provider.issuer && stored.client_id == provider.client_id);
-        return Ok(stored.ok_or_else(|| bad_request("client_secret: needed for a new issuer or client id"))?.encrypted_secret.clone());
+        let stored = stored.ok_or_else(|| bad_request("client_secret: needed for a new issuer or client id"))?;
+        // A restore without the keys leaves such a secret.
+        client_secret(services, &stored)
+            .map_err(|_| bad_request("client_secret: needed, because this node cannot decrypt the stored one"))?;
+        return Ok(stored.encrypted_secret.clone());
     };
     if secret.is_empty() {
         return Ok(Vec::new());
     }
     services.cluster.keyring().encrypt_secret(SECRET_NAME, secret.as_bytes()).map_err(|error| ApiError::new(error.code, error.message))
+}
+
+/// Decrypts the client secret. It is empty for a public client.
+fn client_secret(services: &Services, provider: &OidcProvider) -> Result<String, ApiError> {
+    if provider.encrypted_secret.is_empty() {
+        return Ok(String::new());
+    }
+    let bytes = services.cluster.keyring().decrypt_secret(SECRET_NAME, &provider.encrypted_secret);
+    let message = "this node cannot decrypt the client secret; an admin must set it again with `labkeeper oidc set`";
+    Ok(String::from_utf8_lossy(&bytes.map_err(|_| ApiError::new(ErrorCode::OidcProviderFailed, message))?).into_owned())
 }
 
 /// Converts the settings, and fills in the defaults.

@@ -7,7 +7,8 @@ use crate::commands::host::node::{LocalNodeArgs, NodeProgram};
 use crate::error::CliError;
 use crate::output::consent::Consent;
 use crate::output::note;
-use labkeeper_machine::{FeatureLevel, RecoverySource};
+use labkeeper_drivers::python::{PAIRING_CODE_PREFIX, PAIRING_PREFIX};
+use labkeeper_machine::{FeatureLevel, Machine, RecoverySource};
 use labkeeper_model::ErrorCode;
 use std::path::PathBuf;
 
@@ -77,11 +78,27 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
         note("without --keys a new CA is created: use admin.sock, or give clients the new ca.crt");
     } else if state.keys().is_secured() && !args.keys {
         note("warning: without --keys a new CA is created. Give it to the clients, and wipe the other nodes, which do not trust it");
-        state.access().secrets.keys().for_each(|secret| note(format!("warning: set this secret again: labkeeper secret set {secret}")));
+        warn_about_lost_secrets(state);
     }
     let keys = args.keys.then(|| keys::keys_for_restore(&config, &backup)).transpose()?;
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
     audit::archive::restore(&args.file, state, &config.data_dir, site_id);
     write_recovered_site(data, backup.1, site_id, (RecoverySource::Backup, level), keys, args.rehearsal, &args.client).await
+}
+
+/// Lists the secrets that the new keys cannot decrypt, each with the command that replaces it.
+fn warn_about_lost_secrets(state: &Machine) {
+    for secret in state.access().secrets.keys() {
+        let is_configured = state.site().secrets().any(|name| name == secret);
+        let has_prefix = |prefix: &str| !is_configured && secret.as_str().starts_with(prefix);
+        if has_prefix(PAIRING_PREFIX) {
+            note(format!("warning: pair the driver host of the secret {secret} again: labkeeper driver invite HOST:PORT"));
+        } else if !has_prefix(PAIRING_CODE_PREFIX) {
+            note(format!("warning: set this secret again: labkeeper secret set {secret}"));
+        }
+    }
+    if let Some(provider) = state.access().oidc_provider.as_ref().filter(|provider| !provider.encrypted_secret.is_empty()) {
+        note(format!("warning: no user of {} can log in until you set its client secret again: labkeeper oidc set", provider.issuer));
+    }
 }
