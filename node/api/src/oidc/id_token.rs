@@ -29,7 +29,8 @@ pub(super) fn validate(token: &str, keys: &[Jwk], provider: &OidcProvider, nonce
             return Err("was issued to another client".to_owned());
         }
         let oldest_s = now.as_millis() / 1_000 - AUTHENTICATION_AGE_S_MAX;
-        if claims.get("auth_time").and_then(Value::as_f64).is_some_and(|time_s| (time_s as i64) < oldest_s) {
+        // Glewlwyd sends 0 instead of omitting the claim.
+        if claims.get("auth_time").and_then(Value::as_f64).is_some_and(|time_s| time_s as i64 != 0 && (time_s as i64) < oldest_s) {
             return Err(format!("is from an authentication more than {AUTHENTICATION_AGE_S_MAX} s ago"));
         }
         Ok(claims)

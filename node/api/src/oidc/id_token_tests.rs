@@ -49,6 +49,7 @@ fn refusal(token: &str, keys: &[Jwk]) -> String {
 fn each_wrong_or_missing_claim_is_refused() {
     let key = Key::new();
     assert_eq!(refusal(&key.sign("ES256", &json!({ "aud": ["other", "lab"], "azp": "lab", "auth_time": null })), &[key.jwk()]), "");
+    assert_eq!(refusal(&key.sign("ES256", &json!({ "auth_time": 0 })), &[key.jwk()]), "");
     for (changes, expected) in [
         (json!({ "iss": "https://id.test/" }), "another issuer"),
         (json!({ "iss": null }), "claim: iss"),
