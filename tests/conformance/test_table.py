@@ -23,6 +23,7 @@ def choices(directory: Path, key: str, other_keys: str = "") -> set[str]:
 
 def test_every_driver_of_the_program_has_an_entry(tmp_path: Path) -> None:
     supported = choices(tmp_path, "driver") - {"python"} | {f"python-{link}" for link in choices(tmp_path, "link", 'driver = "python"')}
+    supported.add("python-paired")  # A pairing is not part of the site's file.
     assert supported == {driver.name for driver in DRIVERS} | set(EXEMPT), "add the driver to tests/conformance/rig/drivers.py"
 
 

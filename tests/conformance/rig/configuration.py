@@ -3,11 +3,12 @@
 from labkeeper.driver import _site_file
 
 from .drivers import DRIVERS, Driver
+from .host import CODE, host_address
 from .instrument import ACTIONS, SETPOINTS, VARIABLES
-from .plant import CODE, HOST_ADDRESS, PLC_VARIABLES, TIMEOUT_S, Plant
+from .plant import PLC_VARIABLES, Plant
 from .port import Port
 from .servers import Keys, modbus
-from .waiting import IS_TIMED
+from .waiting import IS_TIMED, TIMEOUT_S
 
 TIMING: Keys = {} if IS_TIMED else {"timeout": f"{TIMEOUT_S}s"}
 # No input of an interlock may expire merely because the host is busy.
@@ -35,7 +36,7 @@ def _tags(driver: Driver) -> Keys:
     return {name: {key: value for key, value in (keys | driver.source(name)).items() if value is not None} for name, keys in tags.items()}
 
 
-def _device(driver: Driver, port: Port) -> Keys:
+def device(driver: Driver, port: Port) -> Keys:
     keys = {"segment": driver.name, "driver": driver.kind, "alive": {"tag": "running", "equals": 1}, "tags": _tags(driver)}
     code = {"code": CODE.title, "digest": CODE.digest(), "class": "Model"}
     connections: dict[str, Keys] = {
@@ -45,7 +46,7 @@ def _device(driver: Driver, port: Port) -> Keys:
         # A pseudo-terminal would be the same on all machines, and has no cable to pull.
         "serial": code | {"link": f"serial://socket://{port.address}"},
         "own": code | {"link": "own", "settings": {"address": port.address, "timeout": TIMEOUT_S * 0.8}},
-        "host": code | {"link": f"host://{HOST_ADDRESS}"},
+        **dict.fromkeys(("host", "paired"), code | {"link": f"host://{host_address(port)}"}),
     }
     return keys | TIMING | driver.keys | connections[driver.link]
 
@@ -65,7 +66,7 @@ def standard(plant: Plant, plc_home: str) -> Keys:
     devices = {"plc": _modbus_device("plant", plant.plc_port, plc_tags)}
     for driver in DRIVERS:
         name, path = driver.name, f"{driver.name}/{driver.name}"
-        segments[name], devices[name] = {"home": "lab-a"}, _device(driver, plant.ports[name])
+        segments[name], devices[name] = {"home": "lab-a"}, device(driver, plant.ports[name])
         interlocks[f"door-{name}"] = INTERLOCK | {"require": f"plant/plc/door-{name} == 0", "tags": [f"{path}/heater", f"{path}/target"]}
         interlocks[f"door-{name}"]["tags"] += [f"{path}/creep"] if driver.link else []
         interlocks[f"valve-{name}"] = INTERLOCK | {"require": f"{path}/sensor < {SENSOR_LIMIT}", "tags": [f"plant/plc/valve-{name}"]}

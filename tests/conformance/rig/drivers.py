@@ -20,13 +20,16 @@ class Lacks(Enum):
     PUSHES = "The device is only polled."
 
 
+Serve = Callable[[Instrument, int, Path], Awaitable[None]]
+
+
 @dataclass(frozen=True)
 class Driver:
     """`kind` is the device's key `driver`, and `link` is the kind of a Python driver's link."""
 
     title: str
     kind: str
-    serve: Callable[[Instrument, int, Path], Awaitable[None]]
+    serve: Serve
     source: Callable[[str], Keys]
     lacks: set[Lacks]
     keys: Keys = field(default_factory=dict)
@@ -35,6 +38,10 @@ class Driver:
     @property
     def name(self) -> str:
         return f"{self.kind}-{self.link}" if self.link else self.kind
+
+    @property
+    def is_hosted(self) -> bool:
+        return self.link in ("host", "paired")
 
 
 def _python(title: str, link: str, *lacks: Lacks) -> Driver:
@@ -56,6 +63,7 @@ DRIVERS = [
     _python("Python, serial", "serial", Lacks.ADDRESS),
     _python("Python, own link", "own", Lacks.ADDRESS, Lacks.SHARING),
     _python("Python, driver host", "host", Lacks.SHARING),
+    _python("Python, paired host", "paired", Lacks.SHARING),
 ]
 # The drivers to which no rule can apply.
 EXEMPT = {

@@ -1,12 +1,13 @@
 """Two switches, one between the nodes and one to the devices. Each node's machine is a network namespace with a cable to both."""
 
+import os
 import subprocess
 from typing import Literal
 
 Switch = Literal["lan", "field"]
 SUBNETS: dict[Switch, str] = {"lan": "10.77.0", "field": "10.78.0"}
-# The test and all devices are at the last address of each switch.
-FIELD_HOST = f"{SUBNETS['field']}.254"
+# The test and all devices are at the last address of each switch. The endurance test has a network of its own.
+FIELD_HOST = os.environ.get("LABKEEPER_FIELD_HOST", f"{SUBNETS['field']}.254")
 
 
 def _ip(*commands: str, prefix: tuple[str, ...] = ()) -> None:

@@ -81,8 +81,18 @@ class Site:
             node.get("cluster")
             self.must("cluster", *(["init"] if node is first else ["join", "--to", first.grpc]), "--endpoint", node.grpc)
         self.expect_sessions()
+        self._pair_host(first)
         self.apply()
         expect("each segment is at its home", self.displaced_segments, lambda names: not names)
+        self.plant.hosts["paired"].expect_tls()
+
+    def _pair_host(self, node: Node) -> None:
+        """Pairing needs keys and a user. Other clients still need no login."""
+        data = node.dir / "data"
+        self.must("cluster", "secure", "--endpoint", data / "admin.sock")
+        token = self.must("token", "create", "pairing", "engineer", "--site", "--endpoint", data / "admin.sock").strip()
+        login = {"LABKEEPER_ENDPOINTS": node.grpc, "LABKEEPER_TOKEN": token, "LABKEEPER_CA_FILE": str(data / "keys/ca.crt")}
+        self.plant.hosts["paired"].pair(os.environ | login)
 
     def expect_sessions(self) -> None:
         def ready_nodes() -> list[str]:

@@ -12,6 +12,8 @@ T = TypeVar("T")
 IS_FULL = bool(os.environ.get("LABKEEPER_FULL"))
 # A timed run uses the default timing and checks bounds on wall time, so it needs an idle machine.
 IS_TIMED = bool(os.environ.get("LABKEEPER_TIMED"))
+# A device's timeout: the default, or a time that an instrument on a busy host meets.
+TIMEOUT_S = 1 if IS_TIMED else 3
 # A timeout that a check waits out. A busy host still commits a command within it.
 COMMIT_S = 10
 

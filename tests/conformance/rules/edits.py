@@ -6,9 +6,8 @@ from rig.configuration import spare_device
 from rig.device import Device
 from rig.drivers import Lacks
 from rig.instrument import VARIABLES
-from rig.plant import TIMEOUT_S
 from rig.site import Site
-from rig.waiting import expect
+from rig.waiting import TIMEOUT_S, expect
 
 from .check import ONE_OWNER, SEPARATE_OWNERS, Steps, check
 

@@ -4,9 +4,8 @@ import time
 
 from rig.device import Device, new_value
 from rig.drivers import Lacks
-from rig.plant import TIMEOUT_S
 from rig.site import LEASE_S
-from rig.waiting import expect
+from rig.waiting import TIMEOUT_S, expect
 
 from .check import CLUSTERS, ONE_NODE, ONE_OWNER, SEPARATE_OWNERS, Steps, check
 
