@@ -1,5 +1,5 @@
-//! Runs the web UI and the Python clients as child processes for the lifetime of a site. Each responds to a command with one line, and
-//! exits if it detects an error.
+//! Runs the web UI, the Python clients and the third-party servers as child processes for the lifetime of a site. Each responds to a
+//! command with one line, and exits if it detects an error.
 //!
 //! They run in the plant's network namespace. No route leads from there out of the test networks, whatever address a node gives them.
 
@@ -7,6 +7,7 @@ use super::ROUND_COUNTER;
 use anyhow::Context as _;
 use labkeeper_tests::repo::root;
 use labkeeper_tests::{Cluster, Lab};
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -42,15 +43,26 @@ pub(super) struct ExternalClient {
 
 impl ExternalClient {
     pub(super) fn web_ui(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start(cluster, Path::new("node"), "tests/browser/endurance.mjs", &[&cluster.nodes[0].client.url("/tags"), ROUND_COUNTER])
+        Self::start(cluster, Path::new("node"), "tests/browser/endurance.mjs", &[&cluster.nodes[0].client.url("/tags"), ROUND_COUNTER], &[])
     }
 
     pub(super) fn python(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start(cluster, &root().join(PYTHON), "python/tests/endurance.py", &[&cluster.endpoints()])
+        Self::start(cluster, &root().join(PYTHON), "python/tests/endurance.py", &[&cluster.endpoints()], &[])
     }
 
-    fn start(cluster: &Cluster, program: &Path, script: &'static str, args: &[&str]) -> anyhow::Result<Self> {
+    /// Serves instruments of the conformance suite at `address`. Each of `devices` is the name of its driver there, and a segment.
+    pub(super) fn servers(cluster: &Cluster, address: IpAddr, devices: &[(&str, &str)]) -> anyhow::Result<Self> {
+        let mut args = vec![cluster.dir().display().to_string()];
+        args.extend(devices.iter().map(|(driver, segment)| format!("{driver}={segment}")));
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        let (address, path) = (address.to_string(), format!("{0}/python/src:{0}/python/tests", root().display()));
+        let env = [("LABKEEPER_FIELD_HOST", address.as_str()), ("LABKEEPER_TIMED", "1"), ("PYTHONPATH", &path)];
+        Self::start(cluster, &root().join("target/interop/venv/bin/python"), "tests/conformance/endurance.py", &args, &env)
+    }
+
+    fn start(cluster: &Cluster, program: &Path, script: &'static str, args: &[&str], env: &[(&str, &str)]) -> anyhow::Result<Self> {
         let mut command = Command::new("setpriv");
+        command.envs(env.iter().copied());
         command.args(["--pdeathsig", "KILL"]).args(cluster.plant.command_prefix()).arg(program).arg(root().join(script)).args(args);
         // Do not use the credentials of the user who runs the tests, and keep Chromium's profile in the site's temporary directory.
         command.env("LABKEEPER_CREDENTIALS", cluster.dir().join("no-credentials")).env("TMPDIR", cluster.dir());

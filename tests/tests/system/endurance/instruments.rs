@@ -1,9 +1,10 @@
-//! Provides one device for each of `writable_drivers`. It is named after its driver and has a tag `level` that is set to increasing values.
+//! Provides a device for each driver. It is named after its driver, and has a tag that is set to increasing levels.
 //!
-//! All devices except the MQTT one are simulated by the plant, so the write checker sees which node wrote to them. For that reason the
-//! Python driver class talks to a device that the plant simulates as a `line` instrument.
+//! The plant simulates the devices of `plant_drivers` except the MQTT one, so the write checker sees which node wrote to them. For that
+//! reason the Python driver class talks to a device that the plant simulates as a `line` instrument. The conformance suite provides the
+//! devices in `SERVED`.
 
-use super::external_clients::PYTHON;
+use super::external_clients::{ExternalClient, PYTHON};
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use labkeeper_model::site::DriverKind;
@@ -12,13 +13,14 @@ use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::plant::Write;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::Process;
+use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::repo::root;
 use labkeeper_tests::services::mosquitto::{Mosquitto, PASSWORD, USER};
 use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::{NamedTempFile, TempDir};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::sleep;
 
 /// The first level. It is above 13, which the Python driver class rejects.
@@ -39,8 +41,15 @@ class = "Valve"
 tags.level = { type = "f64", access = "rw" }
 "#;
 
-/// The drivers of servers with named variables need third-party peers, so `tests/interop` tests their failover.
-fn writable_drivers() -> impl Iterator<Item = DriverKind> {
+/// The devices with third-party servers or a driver host, and their segments. Their level is the tag `trim`.
+const SERVED: [(&str, &str); 4] = [("epics", "vacuum"), ("opcua", "furnace"), ("secop", "cryo"), ("python-host", "furnace")];
+/// A computed tag with inputs from all segments, which adds the levels of three devices.
+const SUM: &str = "cryo/computed/sum";
+const COMPUTED_KEYS: &str = r#"tags.sum = { expr = "vacuum/epics/trim + furnace/opcua/trim + cryo/secop/trim" }
+"#;
+
+/// Returns the drivers whose devices have the tag `level`.
+fn plant_drivers() -> impl Iterator<Item = DriverKind> {
     DriverKind::ALL.into_iter().filter(|driver| *driver != DriverKind::Computed && !driver.has_variables())
 }
 
@@ -61,13 +70,14 @@ pub(super) struct Instruments {
     broker: Mosquitto,
     /// An MQTT subscriber whose log lists each command that went through the broker.
     command_log: Process,
+    servers: Mutex<ExternalClient>,
     _files: (TempDir, NamedTempFile),
 }
 
 impl Instruments {
     /// Initializes a site with the lab and these devices. The site settles only while [`Self::simulate_during`] runs.
     pub(super) async fn start(nodes: usize, mut lab: Lab) -> anyhow::Result<(Cluster, Self)> {
-        use DriverKind::{Line, ModbusRtu, ModbusTcp, Mqtt, Python, Scpi};
+        use DriverKind::{Computed, Line, ModbusRtu, ModbusTcp, Mqtt, Python, Scpi};
         let code = tempfile::tempdir()?;
         let password = NamedTempFile::new()?;
         std::fs::write(&password, PASSWORD)?;
@@ -91,10 +101,17 @@ impl Instruments {
         let command_log = broker.subscribe("level/set").await?;
         let python = device_toml(Python, Python, &format!("link = \"tcp://{link}\"\ndigest = {digest:?}\n{PYTHON_KEYS}"));
         let mqtt = device_toml(Mqtt, Mqtt, &format!("address = \"{}\"\nuser = {USER:?}\n{MQTT_KEYS}", broker.address()));
-        std::fs::write(cluster.site_file(), format!("{others}{python}{mqtt}"))?;
+        let computed = device_toml(Computed, Computed, COMPUTED_KEYS);
+        let (mut servers, served) = (ExternalClient::servers(&cluster, link.ip(), &SERVED)?, cluster.dir().join("served.toml"));
+        servers.send(&format!("describe {}", served.display())).await?;
+        let site = format!("{others}{python}{mqtt}{computed}{}", std::fs::read_to_string(served)?);
+        for driver in DriverKind::ALL.map(DriverKind::as_str) {
+            ensure!(site.contains(&format!("driver = {driver:?}")), "the site has no device of the driver {driver}");
+        }
+        std::fs::write(cluster.site_file(), site)?;
         cluster.initialize().await?;
         cluster.apply().await?;
-        Ok((cluster, Self { broker, command_log, _files: (code, password) }))
+        Ok((cluster, Self { broker, command_log, servers: Mutex::new(servers), _files: (code, password) }))
     }
 
     /// Simulates the MQTT device until `work` completes.
@@ -112,30 +129,48 @@ impl Instruments {
         }
     }
 
-    /// Checks that each device received every level before `next`, in order, and no other. A setpoint may be written more than once.
-    pub(super) fn check_writes(&self, cluster: &Cluster, next: u64) -> anyhow::Result<()> {
+    /// Checks each device's own log of writes, and that the computed tag shows the last level.
+    pub(super) async fn check(&self, cluster: &Cluster, next: u64) -> anyhow::Result<()> {
         let writes = cluster.plant.logged_writes()?;
-        for driver in writable_drivers() {
+        for driver in plant_drivers() {
             let device = driver.as_str();
-            let mut written: Vec<u64> = match driver {
+            let written = match driver {
                 DriverKind::Mqtt => self.command_log.log().lines().skip(1).map(str::parse).collect::<Result<_, _>>()?,
                 _ => writes.iter().filter(|write| write.device == device).map(level).collect::<Result<_, _>>()?,
             };
-            written.dedup();
-            let matching = written.iter().zip(FIRST_LEVEL..next).take_while(|(written, verified)| *written == verified).count();
-            let rest = &written[matching.saturating_sub(1)..];
-            ensure!(
-                written.iter().copied().eq(FIRST_LEVEL..next),
-                "{FIRST_LEVEL}..{next} were verified at {device}, but its write log ends in {rest:?}"
-            );
+            check_levels(device, written, next)?;
         }
-        Ok(())
+        let mut servers = self.servers.lock().await;
+        for (device, _) in SERVED {
+            servers.send(&format!("written {device}")).await?;
+            check_levels(device, servers.last_response.split_whitespace().map(str::parse).collect::<Result<_, _>>()?, next)?;
+        }
+        let sum = f64::from(u32::try_from(3 * (next - 1))?);
+        wait::until("the computed tag to follow its inputs", wait::SOON, || async {
+            let reading = cli::run(&cluster.endpoints(), &["get", SUM, "--json"]).await?.with_code(0)?.json()?;
+            ensure!(reading["value"] == sum && reading["quality"] == "good", "expected {sum}: {reading}");
+            Ok(())
+        })
+        .await
     }
+}
+
+/// Checks that a device received every level before `next`, in order, and no other. A setpoint may be written more than once.
+fn check_levels(device: &str, mut written: Vec<u64>, next: u64) -> anyhow::Result<()> {
+    written.dedup();
+    let matching = written.iter().zip(FIRST_LEVEL..next).take_while(|(written, verified)| *written == verified).count();
+    let rest = &written[matching.saturating_sub(1)..];
+    ensure!(
+        written.iter().copied().eq(FIRST_LEVEL..next),
+        "{FIRST_LEVEL}..{next} were verified at {device}, but its write log ends in {rest:?}"
+    );
+    Ok(())
 }
 
 /// Writes increasing levels to all devices, and one more after the scenario is done. Returns the next level.
 pub(super) async fn write_levels(clients: &[Client], mut level: u64, done: &watch::Receiver<bool>) -> anyhow::Result<u64> {
-    let tags: Vec<String> = writable_drivers().map(|driver| format!("{}/{}/level", segment(driver), driver.as_str())).collect();
+    let mut tags: Vec<String> = plant_drivers().map(|driver| format!("{}/{}/level", segment(driver), driver.as_str())).collect();
+    tags.extend(SERVED.map(|(device, segment)| format!("{segment}/{device}/trim")));
     loop {
         let is_last = *done.borrow();
         try_join_all(tags.iter().map(|tag| until_controlled_with_retries(clients, tag, level, Instant::now()))).await?;

@@ -180,7 +180,7 @@ impl<'a> Site<'a> {
         self.python.send("rest").await?;
 
         let summary = self.chaos.check_scenario(self.cluster, outcome).await?;
-        self.instruments.check_writes(self.cluster, self.value)?;
+        self.instruments.check(self.cluster, self.value).await?;
         self.python.send(&format!("judge {}", external_clients::step_count(self.cluster).await?)).await?;
         let completed = u64::from(round) + 1;
         until_controlled_with_retries(&clients, ROUND_COUNTER, completed, Instant::now()).await?;
