@@ -16,6 +16,7 @@ use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
+use labkeeper_raft::Cluster;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -56,6 +57,11 @@ pub async fn probe(services: &Services, request: v1::ProbeDeviceRequest) -> Resu
     };
     let (owner, _) = owner.unwrap_or_default();
     Ok(v1::ProbeDeviceResponse { device: name.to_string(), driver: device.driver.as_str().into(), owner, answers })
+}
+
+/// Refuses a call that opens its own connection to a device. A rehearsal has the addresses and the secrets of the real site.
+pub(crate) fn refuse_in_rehearsal(cluster: &Cluster) -> Result<(), ApiError> {
+    if cluster.is_rehearsal() { Err(ApiError::new(ErrorCode::Rehearsal, "a rehearsal contacts no device")) } else { Ok(()) }
 }
 
 impl Services {

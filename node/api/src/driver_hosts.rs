@@ -11,6 +11,7 @@
 
 use crate::auth::caller;
 use crate::commit::{authorize_via_log, with_request_id};
+use crate::device::refuse_in_rehearsal;
 use crate::error::ApiError;
 use crate::presets::try_catch_up;
 use crate::services::Services;
@@ -102,7 +103,7 @@ pub async fn get(cluster: &Cluster, request: v1::GetHostRequest) -> Result<v1::G
 /// Sends code to a paired host, and streams the host's output.
 ///
 /// # Errors
-/// Fails if the host is not paired, this node cannot reach it, or the installation fails.
+/// Fails in a rehearsal, if the host is not paired, if this node cannot reach it, or if the installation fails.
 pub async fn deploy(
     services: &Services,
     request: v1::DeployToHostRequest,
@@ -110,6 +111,7 @@ pub async fn deploy(
     let v1::DeployToHostRequest { address, digest, class_name: class, archive, again } = request;
     let name = pairing_name(&address).filter(|_| PythonOptions::is_digest(&digest) && Name::new(&class).is_ok());
     let name = name.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "the address, the digest or the class is invalid"))?;
+    refuse_in_rehearsal(&services.cluster)?;
     if !archive.is_empty() {
         authorize_via_log(&services.cluster, Permission::Configure, "DeployToHost", &address, &digest).await?;
     }

@@ -4,7 +4,7 @@
 
 use crate::auth::caller;
 use crate::commit::authorize_via_log;
-use crate::device::find_device_at;
+use crate::device::{find_device_at, refuse_in_rehearsal};
 use crate::error::ApiError;
 use crate::presets::try_catch_up;
 use crate::services::Services;
@@ -50,6 +50,7 @@ pub async fn explore(services: &Services, request: v1::ExploreDeviceRequest) -> 
         return Err(ApiError::new(ErrorCode::BadRequest, message).into());
     }
     let device = parse_device(&request.json).map_err(|error| invalid_device(&error))?;
+    refuse_in_rehearsal(&services.cluster)?;
     // A node that is behind could connect to a device that the site has just begun to control.
     try_catch_up(&services.cluster).await?;
     services.cluster.read(check_editable)?;

@@ -21,7 +21,11 @@ pub(super) async fn begin_session(client: &Client) -> Result<(String, v1::WhoAmI
     let start = client.call(Retry::Idempotent, async |channel, _| {
         OidcServiceClient::new(channel).start_browser_login(v1::StartBrowserLoginRequest {}).await.map(Response::into_inner)
     });
-    let v1::StartBrowserLoginResponse { url, code, secret } = start.await?;
+    // An older node asks for a credential before it looks for the call.
+    let v1::StartBrowserLoginResponse { url, code, secret } = start.await.map_err(|failure| match failure.code() {
+        Some(ErrorCode::ProofNeeded) => CliError::failed(ErrorCode::NoOidcProvider, "the node is older than version 0.4"),
+        _ => failure.into(),
+    })?;
     note(format!("open {url} in a browser, log in, and type the code {code}"));
     note(format!("waiting for up to {WAIT_MINUTES} minutes"));
     let request = v1::PollBrowserLoginRequest { secret };
