@@ -18,13 +18,8 @@ pub(super) fn local_keys(config: &NodeConfig) -> Result<Option<SiteKeys>, CliErr
 
 /// Prompts for a passphrase and encrypts the local node's keys with it. The keys must belong to the site of `state`.
 pub(crate) fn encrypt_for_backup(config: &NodeConfig, state: &Machine) -> Result<Vec<u8>, CliError> {
-    let belongs_to_site = |keys: &SiteKeys| {
-        keys.authorities
-            .iter()
-            .any(|authority| state.keys().authorities.contains(&labkeeper_keys::Fingerprint::of(&authority.certificate).0))
-    };
     let keys = local_keys(config)?
-        .filter(belongs_to_site)
+        .filter(|keys| has_site_ca(keys, state))
         .ok_or_else(|| missing_keys_error(format!("{} has no keys of this site", config.data_dir.display())))?;
     passphrase::lock(&keys, &prompt::new_password("the keys in this backup")?).map_err(key_error)
 }
@@ -36,6 +31,15 @@ pub(super) fn keys_for_restore(config: &NodeConfig, (record, _): &Backup) -> Res
             .ok_or_else(|| missing_keys_error(format!("neither the backup nor {} has keys", config.data_dir.display())));
     }
     passphrase::unlock(&record.sealed_keys, &prompt::read_secret("password of the keys in this backup")?).map_err(key_error)
+}
+
+/// Returns whether the keys cannot be those of the site of `state`, not even after a later `cluster rekey`.
+pub(super) fn are_of_another_site(keys: &SiteKeys, state: &Machine) -> bool {
+    !has_site_ca(keys, state) && keys.retired_seals.is_empty()
+}
+
+fn has_site_ca(keys: &SiteKeys, state: &Machine) -> bool {
+    keys.authorities.iter().any(|authority| state.keys().authorities.contains(&labkeeper_keys::Fingerprint::of(&authority.certificate).0))
 }
 
 fn missing_keys_error(message: String) -> CliError {

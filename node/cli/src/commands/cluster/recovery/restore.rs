@@ -81,6 +81,10 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
         warn_about_lost_secrets(state);
     }
     let keys = args.keys.then(|| keys::keys_for_restore(&config, &backup)).transpose()?;
+    if state.keys().is_secured() && keys.as_ref().is_some_and(|keys| keys::are_of_another_site(keys, state)) {
+        note(format!("warning: the keys in {} are not those of the backup, so its CA and secrets are not kept", config.data_dir.display()));
+        warn_about_lost_secrets(state);
+    }
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
     audit::archive::restore(&args.file, state, &config.data_dir, site_id);
