@@ -103,8 +103,8 @@ check: ## check a change in minutes: format, lints, the tests of what differs fr
 test: ## run every check and test, as CI does, then list the failures and skipped tests
 	@scripts/steps.sh setup-system prepare +simulation lint rules docs unit raft system conformance +python interop-quick browser
 
-test-long: released ## run `make test` with the full numbers of seeds and rounds; required before a release
-	@LABKEEPER_FULL=1 $(MAKE) test
+test-long: released ## run `make test` with the full numbers of seeds and rounds, and `make upgrade-test`; required before a release
+	@LABKEEPER_FULL=1 $(MAKE) test upgrade-test
 
 released: ## build the released versions from their commits into target/released, for the mixed-version tests
 	@$(STEP) "released versions" scripts/build-released.sh
@@ -234,6 +234,10 @@ python-windows: build python-package ## test driver hosts, login and deploy with
 python-programs: build python-package ## kill and freeze the node of a running program at each of its steps
 	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py
 
+.PHONY: upgrade-test
+upgrade-test: released build python-package ## upgrade three nodes from 0.3.0 one by one, under load and during a program's run
+	@$(STEP) "rolling upgrade" $(IN_MEMORY) $(IN_PYTHON) -m pytest -s tests/rolling_upgrade.py $(END_HANGS)
+
 python-faults python-bench: export LABKEEPER_BIN := $(OPTIMISED)
 python-faults: ui python-package ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
@@ -348,7 +352,7 @@ chaos-liveness: build ## check liveness in random scenarios with long faults: ma
 # One simulated clock device per segment, because five nodes, a browser and all clients share two cores.
 endurance: RATE = 1800
 endurance: MINUTES = 60
-endurance: setup build ## run clients and the Modbus, line, SCPI, MQTT and Python drivers under faults, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=benches/results.md
+endurance: setup build ## run clients and every driver under faults, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=benches/results.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "endurance, $(MINUTES) minutes" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 

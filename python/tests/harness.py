@@ -44,11 +44,11 @@ class Site(Cluster):
     `node_toml` is appended to the [node] table. With `closed`, the site requires authentication and its admin is ann.
     """
 
-    def __init__(self, directory, text, nodes=3, node_toml="", env=None, network=None, closed=False):
+    def __init__(self, directory, text, nodes=3, node_toml="", env=None, network=None, closed=False, program=PROGRAM):
         simulate = any("simulate" in device for device in tomllib.loads(text).get("devices", {}).values())
         names, proxy_for = [f"lab-{letter}" for letter in "abcde"[:nodes]], network and network.proxy_for
         super().__init__(
-            PROGRAM, Path(directory), text, names, simulate=simulate, node_toml=node_toml, env=env, proxy_for=proxy_for, closed=closed
+            program, Path(directory), text, names, simulate=simulate, node_toml=node_toml, env=env, proxy_for=proxy_for, closed=closed
         )
 
     def at(self, endpoint):

@@ -4,13 +4,12 @@ import asyncio
 import itertools
 import shlex
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import faults
 import pytest
 from harness import DEADLINE_S, PROGRAM, Site, on_free_ports, released_program, until
-from rigging import RIG, good, recorder, running, site_toml, tool
+from rigging import RIG, good, recorder, running, tool
 from test_released import old_package
 
 import labkeeper
@@ -22,6 +21,12 @@ CLOCKS = "[segments.cellar]\n" + "".join(
     + "".join(f'tags.n{n} = {{ register = "input:{2 * n}", type = "u32" }}\n' for n in range(60))
     for clock in range(2)
 )
+
+
+class Workload(faults.Workload):
+    def may_fail(self, error):
+        """A handover ends an action that has not been sent yet. `check` verifies that the device has not counted it."""
+        return "not executed" in error.message and "handed over" in error.message
 
 
 def upgrade(site, node):
@@ -41,15 +46,23 @@ def upgrade(site, node):
 
 @pytest.mark.timeout(900)
 def test_rolling_upgrade_loses_no_command_and_keeps_a_run(tmp_path, monkeypatch):
-    released, drivers = released_program(), {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
-    tool("install", RIG.folder, **drivers, **old_package("0.3.0", tmp_path))
-    with recorder() as instrument:
-        head, written = on_free_ports(faults.SITE + CLOCKS), instrument.twin.levels
-        text = site_toml(head, valve=("Valve", f"tcp://{instrument.address}"), steps=("Anneal", "none"))
-        with Site(tmp_path, text, env=drivers, closed=True, program=released) as site, ThreadPoolExecutor(4) as pool:
+    released, package = released_program(), old_package("0.3.0", tmp_path)
+    drivers, file, token = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, tmp_path / "old.toml", tmp_path / "token"
+    tool("install", RIG.folder, **drivers, **package)
+    token.touch(0o600)
+    file.write_text(on_free_ports(faults.SITE + CLOCKS))
+    with recorder() as instrument, ThreadPoolExecutor(4) as pool:
+        written, node_toml = instrument.twin.levels, f'[drivers]\ntoken_file = "{token}"'
+        with Site(tmp_path, file.read_text(), node_toml=node_toml, env=drivers, closed=True, program=released) as site:
+            token.write_text(site.cli("token", "create", "programs", "operator", "--site"))
+            for device, name, link in (("valve", "Valve", f"tcp://{instrument.address}"), ("steps", "Anneal", "none")):
+                tool(
+                    "tags", RIG.folder, "--class", name, "--device", device, "--segment", "hall", "--link", link, "--site", file, **package
+                )
+            site.apply(file.read_text())
             monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
-            load = faults.Workload(site, network=None, timeout=DEADLINE_S)
-            lab, began = load.lab, time.time()
+            load = Workload(site, network=None, timeout=DEADLINE_S)
+            lab = load.lab
             for tag in ("hall/plc/a", "hall/valve/pid", "hall/steps/pid", "cellar/clock-0/n0"):
                 good(lab, tag)
             clients = [*map(pool.submit, (load.set, load.run, load.watch)), pool.submit(asyncio.run, load.set_async())]
@@ -69,7 +82,7 @@ def test_rolling_upgrade_loses_no_command_and_keeps_a_run(tmp_path, monkeypatch)
                 # The owner goes first where possible, so that the run moves between old and new nodes.
                 while old := [node for node in site.nodes.values() if node.program == released]:
                     continue_run(levels=2)
-                    upgrade(site, max(old, key=lambda node, owner=site.owner("hall"): node is owner))
+                    upgrade(site, owner if (owner := site.owner("hall")) in old else old[0])
                 continue_run(levels=2)
                 site.program = PROGRAM
                 site.cli("cluster", "level", "raise")
@@ -83,6 +96,7 @@ def test_rolling_upgrade_loses_no_command_and_keeps_a_run(tmp_path, monkeypatch)
                 client.result()
 
             load.check()
+            assert load.unknown == 0 and load.not_executed <= len(site.nodes), "a handover may end only the one open action"
             run = lab.program_run("steps")
             assert (run.id, run.state) == (run_id, "done")
             assert any(step.kind == "resume" for step in run.steps)
@@ -93,5 +107,5 @@ def test_rolling_upgrade_loses_no_command_and_keeps_a_run(tmp_path, monkeypatch)
             site.cli("history", "verify")
             # The history has every value of the program, from before, during and after the upgrade.
             levels = set(range(11))
-            until(lambda: set(lab.history("hall/valve/level", began).to_pandas().value) >= levels, "the history has all levels")
+            until(lambda: set(lab.history("hall/valve/level").to_pandas().value) >= levels, "the history has all levels")
             print({operation: f"{len(times)} calls, at most {max(times):.2f} s" for operation, times in load.latencies.items()})
