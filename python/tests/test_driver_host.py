@@ -69,11 +69,15 @@ def assert_is_told(lab, reason):
 
 
 def restore(site, backup, *options):
+    """Returns the command's warnings."""
     node = site.nodes["lab-a"]
     for other in site.nodes.values():
         other.kill()
-    site.cli("restore", backup, "--config", node.dir / "node.toml", "--set-aside", "--yes", *options)
+    command = [PROGRAM, "restore", backup, "--config", node.dir / "node.toml", "--set-aside", "--yes", *options]
+    result = subprocess.run(command, env=site.env, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
     node.start()
+    return result.stderr
 
 
 def test_engineer_logs_in_pairs_a_host_and_deploys_to_it(pc, tmp_path):
@@ -110,7 +114,20 @@ def test_engineer_logs_in_pairs_a_host_and_deploys_to_it(pc, tmp_path):
             good(lab, PID, lambda value: value == -1)
             assert lab.read(POWER).unit == "Ω"
 
-            pc.run("driver", "unpair", pc.address)
+            # The device follows a move to another segment, and back.
+            text = site.cli("site", "show")
+            site.apply(text.replace("segments.hall", "segments.yard").replace('"hall"', '"yard"'))
+            good(lab, "yard/heater/power")
+            site.apply(text)
+            assert_controls(lab, pc, 42)
+
+            # No command disconnects the device by mistake.
+            assert "hall/heater uses this host" in pc.run("driver", "unpair", pc.address, status=2)
+            for verb in ("set", "rm"):
+                command = [PROGRAM, "secret", verb, f"host.127.0.0.1_{pc.port}"]
+                refused = subprocess.run(command, env=site.env, input="value", capture_output=True, text=True)
+                assert refused.returncode and "the driver host of hall/heater" in refused.stderr
+            pc.run("driver", "unpair", pc.address, "--force")
             assert_is_told(lab, "it is paired, but not with this site")
             pc.pair()
             assert_controls(lab, pc, 41)
@@ -142,12 +159,13 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             assert_controls(lab, pc, 2)
 
         site.cli("backup", tmp_path / "site.lkb")
-        restore(site, tmp_path / "site.lkb", "--keys")
+        assert "again" not in restore(site, tmp_path / "site.lkb", "--keys")
         with client(site) as lab:
             good(lab, POWER)
             site.cli("cluster", "confirm", "hall/**", "--adopt", "--yes")
             assert_controls(lab, pc, 3)
-        restore(site, tmp_path / "site.lkb")
+        warnings = restore(site, tmp_path / "site.lkb")
+        assert "labkeeper driver invite" in warnings and "secret set" not in warnings
         # The node opens admin.sock after its port, so the first calls may fail.
         get = [PROGRAM, "get", POWER, "--json", "--endpoint", site.nodes["lab-a"].data / "admin.sock"]
         until(lambda: b"lacks the site key" in subprocess.run(get, env=site.env, capture_output=True).stdout, "the reason is shown")
@@ -200,6 +218,12 @@ def test_only_an_engineer_of_the_site_pairs_and_a_host_gets_no_rights(pc, tmp_pa
                     connection.recv(1)
             assert HostFiles(pc.state).read_claim() == Claim()
 
+            # A rehearsal has the pairing, but must not use it.
+            site.cli("backup", tmp_path / "site.lkb")
+            restore(site, tmp_path / "site.lkb", "--keys", "--rehearsal")
+            pc.use_token(site, token)
+            assert "a rehearsal contacts no device" in deploy(pc, status=1)
+
 
 def test_unpaired_host_stays_with_its_site_and_a_restored_site_reclaims_it(pc, tmp_path):
     text = site_text(pc)
@@ -229,6 +253,7 @@ def test_node_of_0_3_0_uses_the_host_and_keeps_it_after_an_upgrade(pc, tmp_path)
     site = Cluster(released_program(), tmp_path, text, ["lab-a"], simulate=False, node_toml=LONG_LEASE)
     with pc.hosting("heater"), site, client(site) as lab:
         assert_controls(lab, pc, 1)
+        assert "the node is too old" in pc.run("driver", "invite", pc.address, "--endpoint", site.endpoints, status=1)
         node = site.nodes["lab-a"]
         node.process.terminate()
         node.process.wait(60)
@@ -257,7 +282,9 @@ def test_host_logs_why_it_cannot_start(pc):
         (Claim("hall", 5, "a", 4), Claim("hall", 9, "b", 4), False, "DOWN it belongs to another site"),
         (Claim("hall", 5, "a", 4), Claim("hall", 9), False, "DOWN it belongs to a site whose nodes"),
         (Claim("hall", 5, "a", 4), Claim("hall", 4, "a", 4), False, "STALE epoch=5"),
-        (Claim("hall", 5, "a", 4), Claim("yard", 9, "a", 4), False, "DOWN this host serves the segment hall"),
+        (Claim("hall", 5, "a", 4), Claim("yard", 6, "a", 4), False, None),
+        (Claim("hall", 5, "a", 4), Claim("yard", 5, "a", 4), False, "DOWN this host serves the segment hall"),
+        (Claim("hall", 5), Claim("yard", 9), False, "DOWN this host serves the segment hall"),
         # During a rolling upgrade, old and new nodes take turns.
         (Claim("hall", 5, "a", 3), Claim("hall", 6), False, None),
         (Claim("hall", 5), Claim("hall", 6, "a", 3), True, None),
@@ -287,6 +314,12 @@ def test_codes_and_requests_are_parsed_or_refused(tmp_path):
         if request := parse_request(bytes(line)):
             files.write_claim(request[0])
             assert files.read_claim() == request[0], seed
+
+
+def test_stored_state_keeps_its_format(tmp_path):
+    files, text, claim = HostFiles(tmp_path / "state"), b"segment=hall epoch=7 site=0a-1b level=4\n", Claim("hall", 7, "0a-1b", 4)
+    files.write_claim(claim)
+    assert (files.state.read_bytes(), files.read_claim()) == (text, claim)
 
 
 def test_at_boot_registers_the_same_command_with_systemd(tmp_path, monkeypatch):

@@ -17,6 +17,7 @@ from . import _wire
 MESSAGE_BYTES_MAX = 256 << 20
 _HEADER_BYTES = 5
 _MESSAGE, _TRAILERS = 0, 0x80
+_UNIMPLEMENTED = b"12"
 _MONTHS = b"Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split()
 _WRONG_PORT = "is it the gRPC port (7600) of a node of version 0.2 or later?"
 
@@ -96,7 +97,8 @@ class GrpcWebCodec:
             code, remedy = _wire.code_and_remedy(binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"=="))
         except (binascii.Error, _wire.DecodeError):
             return TransportError("the response has an invalid status")
-        return Refusal(int(status), unquote(self._status.get(b"grpc-message", b"gRPC status " + status)), code, remedy)
+        default = b"the node is too old for this request; upgrade it" if status == _UNIMPLEMENTED else b"gRPC status " + status
+        return Refusal(int(status), unquote(self._status.get(b"grpc-message", default)), code, remedy)
 
     def _begin(self, response: h11.Response) -> None:
         self._status = {name.lower(): value for name, value in response.headers.raw_items()}

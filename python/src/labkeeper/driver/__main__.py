@@ -250,6 +250,7 @@ def deploy(args: argparse.Namespace) -> None:
         site.apply(file, args.reason or f"deploy {code.title}", version, yes=args.yes or not args.site, overwrite=overwrite)
     if link.startswith("host://") and not paired:
         print("warning: the driver host is not paired, so it did not get the code; copy the code there, and restart it", file=sys.stderr)
+        print("while the host has other code, the device is not controlled, and its outputs keep their values", file=sys.stderr)
     for note in handover.forget(args.original, link):
         print(note)
     if not args.site:
@@ -308,7 +309,7 @@ def join(args: argparse.Namespace) -> None:
 
 def unpair(args: argparse.Namespace) -> None:
     """End the site's pairing with a driver host"""
-    _paired_hosts.unpair(_site_api(args), _host_address(args.address))
+    _paired_hosts.unpair(_site_api(args), _host_address(args.address), force=args.force)
     print("unpaired; the host refuses this site until it is paired again, or until `driver reset` is run on its computer")
 
 
@@ -392,6 +393,7 @@ def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser
     for command in (invite, unpair):
         parsers[command].add_argument("address", metavar="HOST:PORT", help="the host's address, as in the device's link")
     parsers[invite].add_argument("--for", dest="lifetime", type=seconds, default="1h", metavar="DURATION", help="default and maximum: 1h")
+    parsers[unpair].add_argument("--force", action="store_true", help="also if a device uses the host; its outputs keep their values")
     parsers[join].add_argument("code", metavar="CODE", help="from `driver invite`")
     parsers[join].add_argument("--to", required=True, metavar="HOST:PORT", help="any node of the site")
     for command in (deploy, invite, unpair):

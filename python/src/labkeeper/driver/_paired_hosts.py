@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import os
+import tomllib
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -44,9 +45,16 @@ def pairing_secret(site: SiteApi, address: str) -> str:
     return str(site.call("DriverHostService/GetHost", address=address).secret)
 
 
-def unpair(site: SiteApi, address: str) -> None:
+def unpair(site: SiteApi, address: str, *, force: bool) -> None:
     if not (secret := pairing_secret(site, address)):
         raise ConfigError(f"no driver host at {address} is paired; write the address as in the device's link")
+    devices = {} if force else tomllib.loads(site.show()).get("devices", {})
+    for name, keys in devices.items():
+        if keys.get("link", "").lower() == f"host://{address}".lower():
+            raise ConfigError(
+                f"{keys['segment']}/{name} uses this host. Without the pairing, its outputs keep their values, and no interlock can make "
+                "them safe. Switch them off, and then remove the device or pass --force"
+            )
     site.call("AccessService/RemoveSecret", name=secret, reason=f"unpair the driver host {address}", id=site.request_id())
 
 
