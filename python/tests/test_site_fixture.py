@@ -96,6 +96,16 @@ def test_users_site_runs_with_twins_and_contacts_none_of_its_addresses(tmp_path)
     until(lambda: not processes_in(tmp_path), "every process has exited")
 
 
+@pytest.mark.parametrize(("platform", "remedy"), [("linux", "labkeeper[node]"), ("win32", "only on Linux"), ("darwin", "only on Linux")])
+def test_missing_program_has_a_remedy_for_the_platform(platform, remedy, monkeypatch, tmp_path):
+    monkeypatch.delenv("LABKEEPER_BIN")
+    monkeypatch.setattr("shutil.which", lambda _: None)
+    monkeypatch.setitem(sys.modules, "labkeeper_node", None)
+    monkeypatch.setattr(sys, "platform", platform)
+    with pytest.raises(FileNotFoundError, match=re.escape(remedy)):
+        Site(tmp_path)
+
+
 def test_processes_outlive_the_thread_that_started_them_and_end_with_a_killed_test(tmp_path):
     script = """
 import os, sys, threading

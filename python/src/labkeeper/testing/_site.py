@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 import threading
 import tomllib
 import warnings
@@ -41,7 +42,10 @@ def find_program() -> str:
     except ImportError:
         if program := shutil.which("labkeeper"):
             return program
-        raise FileNotFoundError("the program labkeeper is missing: install 'labkeeper[node]', or set LABKEEPER_BIN to its path") from None
+        remedy = "install 'labkeeper[node]', or set LABKEEPER_BIN to its path"
+        if sys.platform != "linux":
+            remedy = "nodes run only on Linux, so run this test there, or use the `bench` fixture, which needs no node"
+        raise FileNotFoundError(f"the program labkeeper is missing: {remedy}") from None
     return str(PROGRAM)
 
 
