@@ -28,7 +28,7 @@ def log_in(endpoints: list[str], name: str | None, expected_fingerprint: str | N
         token = validate_token(_read_secret("token"))
         you = node.call("AccessService/WhoAmI", {}, token)
     elif with_browser:
-        session = sign_in(node.call)
+        session = sign_in(node, list(dict.fromkeys(endpoints)))
         token, you = session.token, session.you
     else:
         name = name or known.get("user") or getpass.getuser()
@@ -51,6 +51,9 @@ def log_out(endpoints: list[str]) -> str:
     """Revokes the stored token, and removes it from the file. It is kept for another attempt if no node responds."""
     node, sites = find_node(endpoints), stored_sites()
     site = _site_with_ca(sites, node)
+    if not site and any(other.get("token") and node.endpoint in other["endpoints"] for other in sites):
+        remedy = "Log in with --fingerprint, and revoke the old session or token on the Users page of the web UI."
+        raise Rejected(f"the CA of {node.endpoint} has changed since your login, so you are not logged out", "LAB8023", remedy)
     if not site.get("token"):
         return "you were not logged in to that site"
     try:
