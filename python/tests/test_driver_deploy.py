@@ -235,7 +235,7 @@ def test_lock_is_rewritten_only_when_it_is_empty_or_its_dependencies_have_change
     write_wheel(wheels, "other", 1, {})
     assert locked(["vendor", "other"]) == ["other==1", "vendor==1"]
     assert locked(["vendor"], upgrade=True) == ["vendor==2"]
-    with pytest.raises(ConfigError, match="cannot be locked"):
+    with pytest.raises(ConfigError, match=r"cannot be locked.*uv has exited with status 1"):
         locked(["vendor==3"])
     (folder / "requirements.txt").write_text("vendor==1  # by hand", "utf-16")
     assert locked(["vendor"]) == ["vendor==1"]

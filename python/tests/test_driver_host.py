@@ -1,8 +1,10 @@
 """A driver host and its site, from a computer without the `labkeeper` program. `make python-windows` repeats these tests under wine."""
 
 import base64
+import os
 import random
 import re
+import signal
 import socket
 import ssl
 import subprocess
@@ -30,7 +32,7 @@ from labkeeper.driver._port import ConfigError
 from labkeeper.testing._cluster import Cluster, Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
-PASSWORD = "correct horse battery"
+PASSWORD = "correct horse battery, 5 µA"
 
 
 @pytest.fixture
@@ -86,7 +88,7 @@ def test_engineer_logs_in_pairs_a_host_and_deploys_to_it(pc, tmp_path):
         pc.env["LABKEEPER_ENDPOINTS"], fingerprint = site.endpoints, site.json("whoami")["fingerprint"]
         assert f"is not known yet: its fingerprint is {fingerprint}" in pc.run("login", "bob", typed=PASSWORD, status=1)
         assert "LAB8005" in pc.run("login", "bob", "--fingerprint", fingerprint, typed="wrong", status=1)
-        assert "logged in as bob (engineer)" in pc.run("login", "bob", "--fingerprint", fingerprint, typed=f"{PASSWORD}\r\n")
+        assert "logged in as bob (engineer)" in pc.run("login", "bob", "--fingerprint", fingerprint, typed=f"\ufeff{PASSWORD}\r\n")
 
         join = pc.invite()
         pc.run(*join, "--state", pc.state)
@@ -320,6 +322,14 @@ def test_stored_state_keeps_its_format(tmp_path):
     files, text, claim = HostFiles(tmp_path / "state"), b"segment=hall epoch=7 site=0a-1b level=4\n", Claim("hall", 7, "0a-1b", 4)
     files.write_claim(claim)
     assert (files.state.read_bytes(), files.read_claim()) == (text, claim)
+
+
+def test_at_boot_does_not_wait_for_a_process_that_a_command_leaves_running(tmp_path):
+    try:
+        with pytest.raises(ConfigError, match=r"sh has failed \(denied\); ask"):
+            _boot._run(["sh", "-c", 'sleep 600 & echo $! > "$0"; echo denied >&2; exit 1', str(tmp_path / "pid")], "ask")
+    finally:
+        os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
 
 
 def test_at_boot_registers_the_same_command_with_systemd(tmp_path, monkeypatch):

@@ -87,9 +87,10 @@ def test_token_passed_as_a_file_name_is_not_echoed(monkeypatch):
 
 def test_token_is_not_sent_to_another_host_without_tls(tmp_path, monkeypatch):
     file = tmp_path / "token"
-    file.write_text("lk_secret\r\n", encoding="utf-8-sig")
     monkeypatch.setenv("LABKEEPER_TOKEN_FILE", str(file))
-    assert Settings("localhost", None, None, None).token == "lk_secret"
+    for encoding in ("utf-16", "utf-8-sig"):
+        file.write_text("lk_secret\r\n", encoding=encoding)
+        assert Settings("localhost", None, None, None).token == "lk_secret"
     with pytest.raises(ValueError, match="without TLS"):
         Settings("lab-a", None, None, None)
     with pytest.raises(ValueError, match="no certificate"):

@@ -92,6 +92,14 @@ def test_at_boot_passes_a_task_whose_command_runs_the_host(pc):
     assert f"is at host://{pc.address}" in pc.run_python("-c", start)
 
 
+def test_at_boot_registers_its_task(pc):
+    # Wine's schtasks starts a desktop process, which inherits its output and keeps running.
+    output = pc.run("driver", "host", pc.write_driver(), "--listen", pc.address, "--state", "state", "--set", "instrument=a", "--at-boot")
+    undo = output.splitlines()[-1].split()
+    assert undo == ["schtasks", "/Delete", "/TN", f"labkeeper-host-{pc.port}"]
+    pc.run_python("-c", "import sys; from labkeeper.driver import _boot; _boot._run(sys.argv[1:], 'it was not registered')", *undo, "/F")
+
+
 def test_archive_from_windows_installs_on_a_linux_node(pc, tmp_path):
     code = Code(pc.write_driver())
     script = "from pathlib import Path; from labkeeper.driver import _code, _remote; "

@@ -89,10 +89,19 @@ def _confirm_ca(node: Contact, expected: str | None) -> dict[str, Any]:
 
 
 def _read_secret(what: str) -> str:
-    secret = getpass.getpass(f"{what}: ") if sys.stdin.isatty() else sys.stdin.readline().rstrip("\r\n")
+    secret = getpass.getpass(f"{what}: ") if sys.stdin.isatty() else _read_piped_line()
     if not secret:
         raise ValueError(f"no {what} was given; type it at the prompt, or pass it on standard input")
     return secret
+
+
+def _read_piped_line() -> str:
+    """A pipe on Windows has UTF-8, with or without a byte order mark, or else the code page."""
+    line = sys.stdin.buffer.readline().rstrip(b"\r\n")
+    try:
+        return line.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        return line.decode(sys.stdin.encoding, "replace")
 
 
 def _save(sites: list[dict[str, Any]]) -> None:

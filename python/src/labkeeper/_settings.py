@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import codecs
+import io
 import os
 import re
 import socket
@@ -34,7 +36,7 @@ class Settings:
         self._may_use_stored_token = token is None
         self.token = validate_token(_token() if token is None else token)
         ca = ca or os.environ.get("LABKEEPER_CA_FILE")
-        self.tls = tls_context(_read(ca), ca) if ca else None
+        self.tls = tls_context(read_text(ca), ca) if ca else None
         self._adopt(_stored_credentials(self.endpoints, fall_back_to_sole=any(map(self.token_denial, self.endpoints))))
         for endpoint in self.endpoints:
             if denial := self.token_denial(endpoint):
@@ -96,7 +98,7 @@ def _whoami() -> str:
 def _token() -> str:
     file = os.environ.get("LABKEEPER_TOKEN_FILE")
     try:
-        return os.environ.get("LABKEEPER_TOKEN") or (_read(file) if file else "")
+        return os.environ.get("LABKEEPER_TOKEN") or (read_text(file) if file else "")
     except OSError as error:
         # The message omits the file name, because that may be the token itself.
         raise OSError(error.errno, f"LABKEEPER_TOKEN_FILE: {error.strerror}; to pass the token itself, use LABKEEPER_TOKEN") from None
@@ -126,7 +128,7 @@ def stored_sites() -> list[dict[str, Any]]:
     import tomllib
 
     try:
-        return [site | {"endpoints": list(map(str, site.get("endpoints", ())))} for site in tomllib.loads(_read(path)).get("site", [])]
+        return [site | {"endpoints": list(map(str, site.get("endpoints", ())))} for site in tomllib.loads(read_text(path)).get("site", [])]
     except (ValueError, TypeError, AttributeError) as error:
         raise ValueError(f"{path} cannot be read ({error}): remove it, and run `labkeeper login` again") from None
 
@@ -138,9 +140,12 @@ def _stored_credentials(endpoints: list[str], *, fall_back_to_sole: bool) -> dic
     return next((site for site in sites if set(site["endpoints"]) & set(endpoints)), fallback)
 
 
-def _read(path: File) -> str:
-    with open(os.path.expanduser(path), encoding="utf-8-sig", errors="replace") as file:
-        return file.read()
+def read_text(path: File) -> str:
+    """Returns the text of a user's file, which PowerShell may have written in UTF-16."""
+    with open(os.path.expanduser(path), "rb") as file:
+        encoding = "utf-16" if file.peek(2)[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8-sig"
+        with io.TextIOWrapper(file, encoding, "replace") as text:
+            return text.read()
 
 
 def tls_context(pem: str, source: File) -> ssl.SSLContext:

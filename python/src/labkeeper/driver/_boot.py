@@ -85,9 +85,13 @@ def register(name: str, command: list[str], files: Path) -> str:
 
 
 def _run(command: list[str], remedy: str) -> None:
-    try:
-        result = subprocess.run(command, input="", capture_output=True, text=True, errors="replace", timeout=_COMMAND_S, check=False)
-    except subprocess.TimeoutExpired:
-        raise ConfigError(f"{command[0]} did not finish within {_COMMAND_S} s; {remedy}") from None
-    if result.returncode:
-        raise ConfigError(f"{command[0]} has failed ({' '.join((result.stderr or result.stdout).split())}); {remedy}")
+    # A pipe would stay open in a process that the command leaves running. On Windows, `run` waits for that even after its timeout.
+    with tempfile.TemporaryFile() as output:
+        try:
+            result = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=_COMMAND_S, check=False)
+        except subprocess.TimeoutExpired:
+            raise ConfigError(f"{command[0]} did not finish within {_COMMAND_S} s; {remedy}") from None
+        if result.returncode:
+            output.seek(0)
+            message = output.read().decode("oem" if sys.platform == "win32" else "utf-8", "replace")
+            raise ConfigError(f"{command[0]} has failed ({' '.join(message.split())}); {remedy}")

@@ -80,8 +80,8 @@ def _replace(destination: Path, staging: Path) -> None:
 
 
 def _run(command: list[str | Path], message: str) -> None:
-    if subprocess.run(command, stdout=sys.stderr, check=False).returncode:
-        raise ConfigError(f"nothing was installed: {message}")
+    if status := subprocess.run(command, stdout=sys.stderr, check=False).returncode:
+        raise ConfigError(f"nothing was installed: {message} ({Path(command[0]).name} has exited with status {status})")
 
 
 def _site_packages(environment: Path) -> Path:

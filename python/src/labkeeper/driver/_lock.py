@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import importlib
 import json
 import re
@@ -12,6 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from .._settings import read_text
 from ._code import LOCK, Code
 from ._port import ConfigError
 
@@ -24,9 +24,8 @@ _GIT_COMMIT = re.compile(r"git\+[^\s#]+@(?:[0-9a-f]{40}|[0-9a-f]{64})(?:#\S*)?(?
 
 
 def read(folder: Path) -> str:
-    """Returns the text of the lock file, which PowerShell may have written in UTF-16."""
-    raw = (folder / LOCK).read_bytes() if (folder / LOCK).exists() else b""
-    return raw.decode("utf-16" if raw[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8-sig", "replace")
+    """Returns the text of the lock file."""
+    return read_text(folder / LOCK) if (folder / LOCK).exists() else ""
 
 
 def requirements(text: str) -> list[str]:
@@ -71,6 +70,7 @@ def lock(code: Code, wheels: Path | None, *, upgrade: bool) -> None:
         command: list[str | Path] = [uv, "pip", "compile", "--quiet", "--generate-hashes", "--no-header", "--no-annotate"]
         command += ["--universal", "--python-version", PYTHON_MIN, "--python", sys.executable, source, "--output-file", target]
         command += ["--no-index", "--find-links", wheels.absolute()] if wheels else []
-        if subprocess.run(command, cwd=code.folder, stdout=subprocess.DEVNULL, check=False).returncode:
-            raise ConfigError(f"the dependencies cannot be locked (see above); correct them in {code.folder / 'pyproject.toml'}")
+        if status := subprocess.run(command, cwd=code.folder, stdout=subprocess.DEVNULL, check=False).returncode:
+            reason = f"uv has exited with status {status}, see above"
+            raise ConfigError(f"the dependencies cannot be locked ({reason}); correct them in {code.folder / 'pyproject.toml'}")
         (code.folder / LOCK).write_text(f"{header}\n{target.read_text('utf-8')}", "utf-8")
