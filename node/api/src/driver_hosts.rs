@@ -26,7 +26,7 @@ use labkeeper_machine::access::{AccessOp, AuthenticatedCaller, Authentication};
 use labkeeper_machine::cluster::keys::INVITE_LIFETIME_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::Permission;
-use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions};
+use labkeeper_model::site::{DeviceSpec, Fencing, PythonOptions};
 use labkeeper_model::{ErrorCode, NAME_LEN_MAX, Name};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
@@ -157,7 +157,8 @@ pub fn login(cluster: &Cluster, address: &str) -> Result<HostLogin, String> {
 
 /// Returns the configured device whose driver host has its pairing in this secret, as `SEGMENT/DEVICE`.
 pub(crate) fn device_of_pairing(cluster: &Cluster, secret: &Name) -> Option<String> {
-    let is_hosted = |device: &DeviceSpec| device.python.as_ref().is_some_and(|python| python.link == PythonLink::Host);
+    // A driver host is the gate of its device.
+    let is_hosted = |device: &DeviceSpec| matches!(&device.fencing, Fencing::Gate { address } if *address == device.address);
     let site = cluster.read(|machine| machine.site().clone());
     let found = site.devices.iter().find(|(_, device)| is_hosted(device) && pairing_name(&device.address).as_ref() == Some(secret));
     found.map(|(name, device)| format!("{}/{name}", device.segment))
