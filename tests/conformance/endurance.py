@@ -7,11 +7,20 @@ import sys
 from pathlib import Path
 
 from rig import configuration
-from rig.drivers import DRIVERS
+from rig.drivers import DRIVERS, Driver
 from rig.host import DriverHost
 from rig.instrument import Instrument
 from rig.plant import start_servers
 from rig.port import Port
+from rig.servers import Keys
+
+# The site waits until every tag is good, so it has no actions.
+TAGS = ("trim", "sensor", "counter", "running")
+
+
+def device(driver: Driver, port: Port, segment: str) -> Keys:
+    keys = configuration.device(driver, port)
+    return keys | {"segment": segment, "poll": "250ms", "tags": {name: keys["tags"][name] for name in TAGS}}
 
 
 def main(directory: Path, segments: dict[str, str]) -> None:
@@ -24,8 +33,7 @@ def main(directory: Path, segments: dict[str, str]) -> None:
     for command in sys.stdin:
         match command.strip().split(maxsplit=1):
             case ["describe", file]:
-                devices = {driver.name: configuration.device(driver, ports[driver.name]) for driver in drivers}
-                tables = {f"devices.{name}": keys | {"segment": segments[name], "poll": "250ms"} for name, keys in devices.items()}
+                tables = {f"devices.{driver.name}": device(driver, ports[driver.name], segments[driver.name]) for driver in drivers}
                 Path(file).write_text(configuration.to_toml(tables))
                 print(len(tables), flush=True)
             case ["written", name]:
