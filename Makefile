@@ -25,11 +25,13 @@ TEST_MODULES := $(wildcard $(TEST_MAINS:main.rs=*.rs))
 UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
 # The manual's page has only a summary, so a request to write it goes to the file with the reports.
 override WRITE := $(WRITE:docs/reference/benchmarks.md=benches/results.md)
-# Published figures come from the profile of the packages. Other measurements save its slow link.
+# Published figures come from the packaged program. Other measurements save its slow link.
 PROFILE = $(if $(WRITE),dist,release)
-OPTIMISED = $(CURDIR)/target/$(PROFILE)/labkeeper
+IS_PACKAGED = $(filter dist,$(PROFILE))
+OPTIMISED = $(CURDIR)/target/$(if $(IS_PACKAGED),package-build/$(shell uname -m)-unknown-linux-gnu/)$(PROFILE)/labkeeper
 # The targets that measure the node build it with one command, so that none of them replaces the binary of another.
-RELEASE = cargo build --profile $(PROFILE) --features require-ui -p labkeeper
+RELEASE = $(if $(IS_PACKAGED),scripts/package/build.sh,cargo build --profile $(PROFILE) --features require-ui -p labkeeper)
+BUILD_BENCHMARKS = $(if $(IS_PACKAGED),scripts/package/build.sh benches,cargo build --profile $(PROFILE) -p labkeeper-benches)
 
 .PHONY: check test-long timing released lint-rust lint-ui lint-python doc-tests python-package browser-setup look-alike docs docs-tools
 .PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
@@ -361,7 +363,7 @@ BENCH = env LABKEEPER_BIN=$(OPTIMISED) $(OPTIMISED)-bench
 # These are two builds, because a single one would add the features of the benchmarks' dependencies to the node.
 bench-build: ui
 	@$(STEP) "release build" $(RELEASE)
-	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
+	@$(STEP) "build the benchmarks" $(BUILD_BENCHMARKS)
 
 false-takeovers: MINUTES = 60
 false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=benches/results.md
@@ -374,7 +376,7 @@ COST_growth = $(COST_costs)
 COST_sizing = $(if $(WRITE),--write docs/guides/sizing.md)
 cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing'] [LABKEEPER_BIN=PATH] [WRITE=benches/results.md]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
-	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
+	@$(STEP) "build the benchmarks" $(BUILD_BENCHMARKS)
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server ss iproute2
 	@set -e; $(foreach part,$(or $(ONLY),costs setpoints growth sizing),$(STEP) "$(part)" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(OPTIMISED)-bench $(part) $(COST_$(part));)
 

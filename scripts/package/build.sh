@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Builds the binary for TARGET into target/package-build. Local paths are remapped, so the result is the same in any folder.
+# Usage: build.sh [benches]. With the argument, it builds labkeeper-bench from the same compiled crates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/package/target.sh
@@ -10,6 +11,8 @@ export RUSTFLAGS="--remap-path-prefix=$PWD=labkeeper --remap-path-prefix=$cargo_
 # Cargo hashes the path of the compiler wrapper into the symbol names.
 export RUSTC_WORKSPACE_WRAPPER=
 if commit=$(git rev-parse HEAD 2>/dev/null); then export LABKEEPER_COMMIT=$commit; fi
+export CARGO_PROFILE_DIST_DEBUG=0
+options=(--locked --profile "$PACKAGE_PROFILE" --target "$RUST_TARGET.$GLIBC" --target-dir target/package-build -p labkeeper)
+[ "${1:-}" != benches ] || exec cargo-zigbuild zigbuild "${options[@]}" -p labkeeper-benches --bin labkeeper-bench
 # The linker strips the binary, because the build id is a hash of the linker's output and some symbol names depend on the folder.
-CARGO_PROFILE_DIST_DEBUG=0 exec cargo-zigbuild rustc --locked --profile "$PACKAGE_PROFILE" --target "$RUST_TARGET.$GLIBC" \
-    --features require-ui -p labkeeper --target-dir target/package-build --bin labkeeper -- -C strip=symbols
+exec cargo-zigbuild rustc "${options[@]}" --features require-ui --bin labkeeper -- -C strip=symbols
