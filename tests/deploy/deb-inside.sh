@@ -11,6 +11,7 @@ apt-get install -y --no-install-recommends ./labkeeper.deb
 [ "$(stat -c '%U:%G %a' /etc/labkeeper)" = "root:labkeeper 750" ]
 ./manual.sh /usr/share/doc/labkeeper/html
 labkeeper doctor
+IN_CONTAINER=1 tests/deploy/demo.sh /usr/bin
 
 labkeeper setup --name lab-a --address 127.0.0.1 --reach '*' --found --admin ann
 systemd-run labkeeper sim --site /srv/site.toml

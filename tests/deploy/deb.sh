@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the .deb in a clean Debian 12 container with its own systemd and no network: install, set up, control a device through a gate,
-# upgrade, restore, remove and purge. Needs root.
+# Tests the .deb in a clean Debian 12 container with its own systemd and no network: install, run the demo, set up, control a device
+# through a gate, upgrade, restore, remove and purge. Needs root.
 # Usage: deb.sh DEB
 set -euo pipefail
 deb=$(realpath "$1")
@@ -15,6 +15,7 @@ root=$(mktemp -d)
 cp -a $clean/. "$root"
 cp "$deb" "$root/srv/labkeeper.deb"
 cp -r tests/procedures deploy/demo/site.toml tests/deploy/{deb-inside,manual}.sh "$root/srv"
+cp --parents README.md tests/deploy/demo.sh "$root/srv"
 # The container runs the script as its only job, and shuts down with the script's exit status.
 cat >"$root/etc/systemd/system/try.service" <<END
 [Unit]
