@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest.mock import Mock
 
-import harness
 import pytest
 from conftest import LONG_LEASE
 from harness import ROOT, Site, released_program, until
@@ -194,10 +193,9 @@ def test_new_process_ignores_a_failed_setpoint_but_not_a_safe_value(outcome, pow
     assert actor.power == power
 
 
-def test_timer_reports_that_it_needs_level_4(tmp_path, project, monkeypatch):
+def test_timer_reports_that_it_needs_level_4(tmp_path, project):
     code, env = project
-    monkeypatch.setattr(harness, "PROGRAM", released_program())
-    site = Site(tmp_path, site_with(code, session="Session"), nodes=1, node_toml=LONG_LEASE, env=env)
+    site = Site(tmp_path, site_with(code, session="Session"), nodes=1, node_toml=LONG_LEASE, env=env, program=released_program())
     with site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
         good(lab, "hall/session/timer_error", lambda error: "count: " in error and "feature level 4" in error)
         assert "Traceback" not in (site.leader().dir / "log").read_text()
