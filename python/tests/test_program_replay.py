@@ -2,11 +2,14 @@
 
 import contextlib
 import json
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
+from harness import DEADLINE_S
 from test_programs import (
     HOUR,
     TARGET,
@@ -398,3 +401,23 @@ def test_correction_of_the_time_during_a_resume_does_not_change_a_dwell(hours, a
         run.site.GetRun = read
 
     assert timeline(resumed(with_cleanup(lambda self, _: self.sleep("8h")), "middle", during_downtime=correct_time_soon)) == [(8 * HOUR, 0)]
+
+
+COLLECTED_DURING_INSPECTION = """
+import gc, sys, threading
+from labkeeper import _call_stack
+
+for allocations in range(1, 20):
+    gc.collect()
+    gc.set_threshold(allocations)
+    garbage = [threading.local()]
+    garbage.append(garbage)
+    del garbage
+    _call_stack.starts_cleanup_threads(threading.get_ident(), None)
+    assert _call_stack.is_executing(threading.get_ident(), sys._getframe()) and gc.isenabled()
+"""
+
+
+def test_garbage_collection_does_not_deadlock_the_inspection_of_a_thread():
+    """The deadlock would keep the interpreter's lock, so the test needs a process of its own."""
+    subprocess.run([sys.executable, "-c", COLLECTED_DURING_INSPECTION], check=True, timeout=DEADLINE_S)

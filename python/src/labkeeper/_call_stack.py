@@ -4,16 +4,31 @@ from __future__ import annotations
 
 import ast
 import dis
+import gc
 import hashlib
 import inspect
 import linecache
 import sys
+import threading
 from collections.abc import Iterator
 from functools import cache
 from types import CodeType, FrameType
 
 # Frames of the standard library differ between versions of Python.
 _THREAD_MODULES = ("threading", "concurrent.futures.thread", "concurrent.futures._base", "multiprocessing.pool")
+_inspecting = threading.RLock()
+
+
+def _innermost_frame(thread: int) -> FrameType | None:
+    """Early releases of Python 3.11, such as Debian's, deadlock if they collect garbage during `sys._current_frames`."""
+    with _inspecting:
+        is_collecting = gc.isenabled()
+        try:
+            gc.disable()
+            return sys._current_frames().get(thread)
+        finally:
+            if is_collecting:
+                gc.enable()
 
 
 def _stack(frame: FrameType | None, outermost: CodeType | None = None) -> Iterator[FrameType]:
@@ -46,7 +61,7 @@ def plain_arguments(frame: FrameType | None) -> str:
 
 
 def is_executing(thread: int, frame: FrameType | None) -> bool:
-    return frame is not None and frame in _stack(sys._current_frames().get(thread))
+    return frame is not None and frame in _stack(_innermost_frame(thread))
 
 
 def has_returned(frame: FrameType) -> bool:
@@ -88,7 +103,7 @@ def is_in_cleanup(outermost: CodeType) -> bool:
 
 def starts_cleanup_threads(thread: int, outermost: CodeType) -> bool:
     """Whether a task that begins now belongs to a cleanup in the given thread."""
-    return any(_is_cleanup(frame, with_joins=False) for frame in _program_frames(outermost, sys._current_frames().get(thread)))
+    return any(_is_cleanup(frame, with_joins=False) for frame in _program_frames(outermost, _innermost_frame(thread)))
 
 
 def _is_polling_loop(loop: ast.While | ast.For) -> bool:
