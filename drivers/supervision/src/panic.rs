@@ -47,7 +47,8 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
         return false;
     }
     let location = info.location().map(ToString::to_string);
-    // Capturing the frames costs about 10 us per panic. Symbols are resolved only when the backtrace is displayed.
+    // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large program with LLVM's.
+    // Symbols are resolved only when the backtrace is displayed.
     let captured = Panic { message: message(info.payload()), location, backtrace: Some(Backtrace::force_capture()) };
     match CATCH_STATE.replace(CatchState::Inside(Some(captured))) {
         CatchState::Outside | CatchState::Inside(None) => true,
