@@ -1,6 +1,7 @@
-//! Tests leaked connections and file descriptor exhaustion. The node keeps working and raises an alarm.
+//! Tests the limits of connections: leaked connections, cancelled requests and file descriptor exhaustion.
 
 use anyhow::{Context as _, ensure};
+use futures::future::join_all;
 use futures::{SinkExt as _, StreamExt as _};
 use labkeeper_proto::v1;
 use labkeeper_tests::harness::client::{lab_code, setpoint};
@@ -8,6 +9,7 @@ use labkeeper_tests::harness::process::{Process, program};
 use labkeeper_tests::harness::{alarms, cli, wait};
 use labkeeper_tests::{Client, Cluster};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
+use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -23,6 +25,14 @@ async fn wait_for_alarm_text(client: &Client, text: &str) -> anyhow::Result<()> 
         Ok(())
     })
     .await
+}
+
+async fn wait_for_value(stream: &mut tonic::Streaming<v1::WatchTagsResponse>, value: &v1::value::Kind) -> anyhow::Result<()> {
+    let sees_value = async {
+        while !format!("{:?}", stream.message().await?.context("the stream has ended")?).contains(&format!("{value:?}")) {}
+        Ok(())
+    };
+    timeout(wait::SOON, sees_value).await?
 }
 
 async fn make_leader(cluster: &Cluster, node: usize) -> anyhow::Result<()> {
@@ -83,11 +93,7 @@ async fn leaked_connections_do_not_block_log_peers_streams_or_admin_socket() -> 
     let value = v1::value::Kind::Unsigned(77);
     cluster.nodes[2].client.set(setpoint(tag, value.clone())).await?;
     cli::run(&cluster.nodes[0].admin_sock().display().to_string(), &["get", tag]).await?.with_code(0)?;
-    let sees_value = async {
-        while !format!("{:?}", stream.message().await?.context("the stream has ended")?).contains(&format!("{value:?}")) {}
-        anyhow::Ok(())
-    };
-    timeout(wait::SOON, sees_value).await??;
+    wait_for_value(&mut stream, &value).await?;
     socket.send(Message::Ping(Default::default())).await?;
     while !timeout(wait::SOON, socket.next()).await?.context("the live socket was closed")??.is_pong() {}
     process.ensure_running()?;
@@ -111,5 +117,26 @@ async fn node_recovers_from_descriptor_exhaustion_during_an_election() -> anyhow
     let set = cluster.set(0, setpoint("cryo/bank-cryo/s01", v1::value::Kind::Unsigned(7))).await?;
     cluster.wait_applied(set.log_index).await?;
     cluster.nodes[0].process()?.ensure_running()?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn requests_that_time_out_at_a_stalled_node_do_not_end_the_streams_of_their_connection() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let (client, tag) = (cluster.nodes[0].client.with_new_connections(), "cryo/bank-cryo/s01");
+    let mut stream =
+        client.tags().watch_tags(v1::WatchTagsRequest { selectors: vec![tag.into()], ..Default::default() }).await?.into_inner();
+
+    cluster.nodes[0].pause()?;
+    // The cancellations of a round are sent while the next round waits.
+    for _ in 0..5 {
+        let responses = join_all((0..100).map(|_| timeout(Duration::from_millis(200), client.status()))).await;
+        assert!(responses.iter().all(Result::is_err), "a request to the frozen node did not time out");
+    }
+    cluster.nodes[0].resume()?;
+
+    let value = v1::value::Kind::Unsigned(77);
+    cluster.set(0, setpoint(tag, value.clone())).await?;
+    wait_for_value(&mut stream, &value).await?;
     cluster.finish()
 }

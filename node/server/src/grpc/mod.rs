@@ -75,6 +75,9 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION_MAX)
+        // A node that stalls reads the requests that have timed out together with their cancellations. By default, h2 closes the
+        // connection after 20 of them, which also ends its streams.
+        .http2_max_pending_accept_reset_streams(Some(REQUESTS_PER_CONNECTION_MAX))
         .accept_http1(true)
         .layer(web::layer(&services.cluster))
         .layer(tower::layer::layer_fn(move |services| AuthService { auth: auth.clone(), clients: clients.clone(), services }))
