@@ -75,6 +75,43 @@ test('a viewer gets the standard deviation of all samples, zooms a value axis, a
   expect(anonymous.status).toBe(401);
 });
 
+test('the logbook filters by day, and shows each restore as one entry with the rows that the user may see', async ({ lab }) => {
+  const { page } = lab;
+  const entries = page.locator('li[data-kind]');
+  const earlier = Date.now() - 3 * DAY_MS;
+  await post('logbook/add', { content: { text: 'an old note', atUnixMs: earlier } });
+  for (const offset of [0, 1]) {
+    const rows = [WRITABLE_TAG, TURBO].map((tag) => ({ tag, value: { number: 21 + offset } }));
+    await post('presets/save', { name: 'night', preset: { rows } });
+    await labkeeper('preset', 'restore', 'night', '--yes', '--reason', '<b>evening</b>');
+  }
+  const { entries: commands } = await getJson<{ entries: unknown[] }>('/api/v1/logbook?kinds=command');
+  expect(commands, 'the API still lists each command').toHaveLength(4);
+
+  await logIn(lab, 'ada', 'logbook');
+  await expect(entries).toContainText([/Restore.*preset night: <b>evening<\/b>\s+2 setpoints/s, /Restore.*2 setpoints/s, 'an old note']);
+  await expect(entries).toHaveCount(3);
+  await entries.first().getByText('2 setpoints').click();
+  await expect(entries.first().getByText(TURBO)).toBeVisible();
+  expect(await violations(lab)).toEqual([]);
+
+  const day = (ms: number) => iso(ms).slice(0, 10);
+  await page.getByLabel('To', { exact: true }).fill(day(earlier));
+  await expect(entries).toHaveText([/an old note/]);
+  await page.getByLabel('From', { exact: true }).fill(day(earlier + DAY_MS));
+  await expect(page.getByRole('main').getByRole('alert')).toHaveText('The first day must not be after the last day.');
+  await page.getByLabel('To', { exact: true }).fill('');
+  await expect(entries).toContainText(['Restore', 'Restore']);
+  await expect(entries).toHaveCount(2);
+
+  await page.getByRole('button', { name: /^ada/ }).click();
+  await button(lab, 'Log out').click();
+  await logIn(lab, 'olga', 'logbook?tab=command');
+  await expect(entries).toContainText([/1 setpoint\b/, /1 setpoint\b/]);
+  await expect(page.getByRole('main')).not.toContainText(TURBO);
+});
+
+// This test is the last one. If the leader owns a dangerous tag, the takeover adds that tag's hold to the logbook.
 test('all plots of a screen show one period, also after the leader has died', async ({ lab }) => {
   const { page } = lab;
   const cards = [
@@ -111,40 +148,4 @@ test('all plots of a screen show one period, also after the leader has died', as
   await expect.poll(endOfSecond).toContain(iso(START + 76_000).slice(11, 19));
   await button(lab, 'Resume live').click();
   await expect(plots).toContainText(['The last hour', 'The last hour']);
-});
-
-test('the logbook filters by day, and shows each restore as one entry with the rows that the user may see', async ({ lab }) => {
-  const { page } = lab;
-  const entries = page.locator('li[data-kind]');
-  const earlier = Date.now() - 3 * DAY_MS;
-  await post('logbook/add', { content: { text: 'an old note', atUnixMs: earlier } });
-  for (const offset of [0, 1]) {
-    const rows = [WRITABLE_TAG, TURBO].map((tag) => ({ tag, value: { number: 21 + offset } }));
-    await post('presets/save', { name: 'night', preset: { rows } });
-    await labkeeper('preset', 'restore', 'night', '--yes', '--reason', '<b>evening</b>');
-  }
-  const { entries: commands } = await getJson<{ entries: unknown[] }>('/api/v1/logbook?kinds=command');
-  expect(commands, 'the API still lists each command').toHaveLength(4);
-
-  await logIn(lab, 'ada', 'logbook');
-  await expect(entries).toContainText([/Restore.*preset night: <b>evening<\/b>\s+2 setpoints/s, /Restore.*2 setpoints/s, 'an old note']);
-  await expect(entries).toHaveCount(3);
-  await entries.first().getByText('2 setpoints').click();
-  await expect(entries.first().getByText(TURBO)).toBeVisible();
-  expect(await violations(lab)).toEqual([]);
-
-  const day = (ms: number) => iso(ms).slice(0, 10);
-  await page.getByLabel('To', { exact: true }).fill(day(earlier));
-  await expect(entries).toHaveText([/an old note/]);
-  await page.getByLabel('From', { exact: true }).fill(day(earlier + DAY_MS));
-  await expect(page.getByRole('main').getByRole('alert')).toHaveText('The first day must not be after the last day.');
-  await page.getByLabel('To', { exact: true }).fill('');
-  await expect(entries).toContainText(['Restore', 'Restore']);
-  await expect(entries).toHaveCount(2);
-
-  await page.getByRole('button', { name: /^ada/ }).click();
-  await button(lab, 'Log out').click();
-  await logIn(lab, 'olga', 'logbook?tab=command');
-  await expect(entries).toContainText([/1 setpoint\b/, /1 setpoint\b/]);
-  await expect(page.getByRole('main')).not.toContainText(TURBO);
 });
