@@ -229,6 +229,13 @@ impl Machine {
         decide(&self.placement_input(segment, ownership, loads))
     }
 
+    /// Returns when a node's live session was opened. From feature level 4, a session counts as just opened until its first renewal,
+    /// because only a renewal shows that the node receives the log.
+    fn alive_since(&self, node: NodeId) -> Option<Timestamp> {
+        let session = self.sessions.get(&node).filter(|session| session.alive)?;
+        Some(if session.seq == 0 && self.feature_level >= FeatureLevel::Four { self.time } else { session.opened })
+    }
+
     /// Collects the input for `placement`.
     pub(crate) fn placement_input(&self, segment: &Name, ownership: Ownership, loads: &NodeLoads) -> PlacementInput {
         let home = self.site.segments.get(segment).and_then(|spec| spec.home.as_ref());
@@ -237,7 +244,7 @@ impl Machine {
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
             id: *id,
             is_home: home == Some(&node.name),
-            alive_since: self.sessions.get(id).filter(|session| session.alive).map(|session| session.opened),
+            alive_since: self.alive_since(*id),
             draining: self.draining.contains(id),
             is_stalled: self.stall_cause(*id).is_some(),
             in_reach: reaches(node, segment),

@@ -57,7 +57,7 @@ pub(crate) struct NodeView {
     pub(crate) id: NodeId,
     /// Whether the node is the segment's home.
     pub(crate) is_home: bool,
-    /// When the node's live session was opened; `None` if it has none.
+    /// The time from which `failback` counts; `None` if the node has no live session.
     pub(crate) alive_since: Option<Timestamp>,
     pub(crate) draining: bool,
     /// Whether its `node-stalled` alarm is active.
