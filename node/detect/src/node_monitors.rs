@@ -16,6 +16,9 @@ const CLOCK_DEADBAND_S: f64 = 0.5;
 /// How long a clock is compared before there is a result. The site's time arrives in log entries, delayed by their commit. Within ten
 /// seconds some commits are fast, even on a busy disk.
 const COMPARISON_WINDOW: Duration = Duration::from_secs(10);
+/// How many comparisons are kept regardless of their age. After a partition, the window alone could hold only the old entries that the node
+/// is catching up on.
+const COMPARISONS_MIN: usize = 6;
 /// The fraction of used disk space at which the alarm is raised. On a 20 GB disk that leaves 1 GB, which the log of a busy site fills in
 /// days.
 pub const DISK_USED: f64 = 0.95;
@@ -29,7 +32,7 @@ const HISTORY_DEADBAND: f64 = 0.05;
 /// Compares a node's wall clock with the site's time.
 #[derive(Debug)]
 pub struct ClockMonitor {
-    /// The offsets of the last [`COMPARISON_WINDOW`], in seconds. At most one per second is kept, so there are at most eleven.
+    /// The latest offsets, in seconds. At most one per second is kept, so there are at most eleven.
     offsets: VecDeque<(Moment, f64)>,
     since: Option<Moment>,
     trigger: Trigger,
@@ -51,10 +54,11 @@ impl ClockMonitor {
         } else {
             -site_time.saturating_since(now.time).as_secs_f64()
         };
-        self.offsets.retain(|(at, _)| now.moment.saturating_since(*at) <= COMPARISON_WINDOW);
         if self.offsets.back().is_none_or(|(at, _)| now.moment.saturating_since(*at) >= Duration::from_secs(1)) {
             self.offsets.push_back((now.moment, ahead));
         }
+        let outdated = self.offsets.iter().take_while(|(at, _)| now.moment.saturating_since(*at) > COMPARISON_WINDOW).count();
+        self.offsets.drain(..outdated.min(self.offsets.len().saturating_sub(COMPARISONS_MIN)));
         let since = *self.since.get_or_insert(now.moment);
         (now.moment.saturating_since(since) >= COMPARISON_WINDOW).then_some(())?;
         // Use the smallest deviation that all entries confirm.
@@ -132,6 +136,38 @@ mod tests {
         late[3] = 0.2;
         assert_eq!(clock_results(0.0, &late)[10], Some(false));
         assert_eq!(clock_results(0.0, &[4.0; 11])[10], Some(true), "ten seconds of slow commits are indistinguishable from clock skew");
+    }
+
+    #[test]
+    fn old_entries_after_a_partition_are_not_mistaken_for_clock_skew() {
+        let results = |ahead_s: u32, healed: u32| {
+            let mut monitor = ClockMonitor::new(false);
+            let time = |second: u32| Timestamp::from_millis(i64::from(second) * 1_000);
+            let compare = |second: u32| {
+                // The partition starts at 20 s. After it, the node applies old entries for three seconds.
+                let stamped = if second < healed + 3 { second.min(20) } else { second };
+                let now = Now { time: time(second + ahead_s), moment: Moment(u64::from(second) * 1_000_000_000) };
+                monitor.handle(now, time(stamped)).map(|(is_skewed, _)| is_skewed)
+            };
+            (0..=20).chain(healed..=healed + 10).map(compare).collect::<Vec<_>>()
+        };
+        for healed in 21..60 {
+            assert!(!results(0, healed).contains(&Some(true)), "healed at {healed} s");
+            let wrong_clock = results(2, healed);
+            assert!(!wrong_clock.contains(&Some(false)) && wrong_clock.ends_with(&[Some(true)]), "healed at {healed} s");
+        }
+    }
+
+    #[test]
+    fn rare_entries_still_raise_and_clear_the_clock_alarm() {
+        let mut monitor = ClockMonitor::new(false);
+        let compare = |(step, ahead_s): (u32, u32)| {
+            let time = |second: u32| Timestamp::from_millis(i64::from(second) * 1_000);
+            let now = Now { time: time(step * 12 + ahead_s), moment: Moment(u64::from(step) * 12_000_000_000) };
+            monitor.handle(now, time(step * 12)).map(|(is_skewed, _)| is_skewed)
+        };
+        let results: Vec<_> = (0..).zip([0, 2, 2, 2, 2, 2, 2, 0]).map(compare).collect();
+        assert_eq!(results[6..], [Some(true), Some(false)]);
     }
 
     #[test]
