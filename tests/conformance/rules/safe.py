@@ -89,7 +89,7 @@ def blocking_action(device: Device) -> None:
     device.expect_state(power=0)
 
 
-@check(ONE_NODE, unless=Lacks.CODE)
+@check(ONE_NODE, unless=Lacks.CODE, ends_site=True)
 def crashing_driver(device: Device) -> None:
     """It arrives although the driver crashes at each poll"""
     device.set("heater")
