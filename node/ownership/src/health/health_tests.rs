@@ -144,6 +144,7 @@ struct Site {
     check: SiteCheck,
     peers: PeerMap,
     callers: BTreeSet<NodeId>,
+    time: Timestamp,
 }
 
 impl Site {
@@ -159,7 +160,8 @@ impl Site {
         };
         let owner = Peer { polled: ["cryo".to_owned()].into(), ..peer(1) };
         let peers = [(NodeId(1), Peer { polled: owner.polled.clone(), ..peer(1) }), (NodeId(2), owner)].into();
-        let mut site = Self { machine: Machine::new(), check: SiteCheck::default(), peers, callers: [NodeId(2)].into() };
+        let mut site =
+            Self { machine: Machine::new(), check: SiteCheck::default(), peers, callers: [NodeId(2)].into(), time: Timestamp(0) };
         site.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node: node("a") });
         site.apply(LogCommand::AdmitNode { level, node: node("b") });
         site.open(NodeId(1));
@@ -173,7 +175,7 @@ impl Site {
     }
 
     fn apply(&mut self, command: LogCommand) {
-        let stamp = EntryStamp { index: self.machine.applied() + 1, time: Timestamp(0), term: 1 };
+        let stamp = EntryStamp { index: self.machine.applied() + 1, time: self.time, term: 1 };
         self.machine.apply(stamp, command).reply.expect("the command is accepted");
     }
 
@@ -219,6 +221,22 @@ fn alarm_names_the_uncontrolled_segment_and_follows_its_cause() {
     assert_eq!(site.run(1), [format!("{prefix} b accepts no connection from a")]);
     site.peers.insert(NodeId(2), Peer { polled: ["cryo".to_owned()].into(), ..peer(1) });
     assert_eq!(site.run(1), [""; 0]);
+}
+
+#[test]
+fn outage_includes_the_time_since_a_failed_owner_lost_its_devices() {
+    let checks_until_alarm = |reached, fails_after_ms| {
+        let mut site = Site::new(FeatureLevel::Four);
+        let session = site.machine.ownership("cryo").session;
+        site.apply(LogCommand::ReportReach { node: NodeId(2), session, segment: "cryo".into(), epoch: None, reached, total: 3 });
+        site.time = Timestamp::from_millis(fails_after_ms);
+        assert_eq!(site.run(20), [""; 0], "a working owner raises the devices' own alarms");
+        site.owner().polled.clear();
+        (1..100).find(|_| site.run(1).iter().any(|alarm| alarm.starts_with("system/not-controlled/cryo")))
+    };
+    assert_eq!(checks_until_alarm(0, 2_000), Some(10));
+    assert_eq!(checks_until_alarm(1, 2_000), Some(18), "one device was still controlled");
+    assert_eq!(checks_until_alarm(0, 60_000), Some(18), "the devices have long been switched off");
 }
 
 #[test]

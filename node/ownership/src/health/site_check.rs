@@ -165,7 +165,8 @@ impl SiteCheck {
         let is_uncontrolled =
             |segment: &&Name| !self.is_controlled(machine, segment.as_str(), peers) || (before.contains_key(*segment) && was_late(segment));
         let uncontrolled = machine.site().segments.keys().filter(is_uncontrolled);
-        self.uncontrolled = uncontrolled.map(|segment| (segment.clone(), before.get(segment).map_or(1, |n| n.saturating_add(1)))).collect();
+        let elapsed = |segment| before.get(segment).copied().or_else(|| checks_without_devices(machine, segment)).unwrap_or(0);
+        self.uncontrolled = uncontrolled.map(|segment| (segment.clone(), elapsed(segment).saturating_add(1))).collect();
     }
 
     /// Returns whether the owner renews its lease, has read a device under its epoch, and still runs the segment's tasks. A device that
@@ -211,6 +212,15 @@ fn fault_of(machine: &Machine, me: NodeId, id: NodeId, peers: &PeerMap, callers:
         (!is_unreachable && !peer.reaches_us).then(|| format!("cannot open a connection to {observer}"))
     };
     peer.health.stall.clone().or(link_fault)
+}
+
+/// Returns for how many checks a segment's owner has reached no device, if that began recently. This time is part of the outage, because an
+/// owner that fails now may not have raised the devices' own alarms.
+fn checks_without_devices(machine: &Machine, segment: &Name) -> Option<u32> {
+    let owner = machine.ownership(segment.as_str()).owner?;
+    let report = machine.reach_view(owner, segment.as_str())?.report.filter(|report| report.is_poor() && report.reached == 0)?;
+    let age = machine.time().saturating_since(report.since);
+    (age < CHECK_EVERY * UNCONTROLLED_AFTER).then(|| checks(age))
 }
 
 fn has_failed(peers: &PeerMap, owner: NodeId, segment: &str) -> bool {
