@@ -4,6 +4,7 @@ import contextlib
 import os
 import random
 import signal
+import socket
 import subprocess
 import sysconfig
 import termios
@@ -87,6 +88,17 @@ def site_check(tmp_path, text):
 )
 def test_address_gets_the_form_of_the_site_file(typed, stored):
     assert _address.normalize(typed) == stored
+
+
+@pytest.mark.parametrize("scheme", ["socket", "rfc2217"])
+def test_timeout_of_the_device_ends_an_unanswered_handshake_with_a_serial_server(scheme):
+    # One connection fills the backlog, so the kernel ignores the next handshake.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()) as other:
+        link = TRANSPORTS["serial"](_address.parse(f"serial://{scheme}://127.0.0.1:{server.getsockname()[1]}"), 1_000)
+        # pyserial reports its own timeout as a plain OSError.
+        with pytest.raises(TimeoutError, match="cannot be opened: the instrument did not respond in time"):
+            link.connect()
+        assert other.send(b"still open") == 10
 
 
 def test_node_and_tools_accept_the_same_links(tmp_path):

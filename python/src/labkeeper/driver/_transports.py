@@ -15,6 +15,7 @@ from typing import Any
 
 from ._address import Address
 from ._errors import is_visa_timeout
+from ._library_sockets import descriptors, handshake_timeout, limit_retransmission
 from ._link import Link, require_method_thread
 from ._port import ConfigError
 from ._twin import host_port
@@ -63,15 +64,15 @@ class Transport(Link):
 
     def connect(self) -> None:
         self.disconnect()
-        before = _sockets()
+        before = descriptors()
         try:
             with self._as_os_error("cannot be opened: "):
                 self._connection = self._open()
         except BaseException:
             self.disconnect()
             raise
-        for descriptor in _sockets() - before if self._retransmit_ms else ():
-            _limit_retransmission(descriptor, self._retransmit_ms)
+        for descriptor in descriptors() - before if self._retransmit_ms else ():
+            limit_retransmission(descriptor, self._retransmit_ms)
 
     def disconnect(self) -> None:
         self._connection = None
@@ -194,7 +195,9 @@ class SerialTransport(Transport):
         # pyserial has no write timeout for RFC 2217.
         write_timeout = None if self._address.target.startswith("rfc2217:") else timeout
         flows = {"rtscts": flow == "rtscts", "xonxoff": flow == "xonxoff"}
-        port = self._serial.serial_for_url(self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows)
+        # pyserial always waits 5 s for a serial server, which would delay the takeover after a pulled cable.
+        with handshake_timeout(timeout):
+            port = self._serial.serial_for_url(self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows)
         self._cleanup.callback(port.close)
         return port
 
@@ -285,27 +288,3 @@ class VisaTransport(Transport):
 
 
 TRANSPORTS: dict[str, type[Transport]] = {"serial": SerialTransport, "visa": VisaTransport}
-
-
-def _sockets() -> set[int]:
-    """Returns the descriptors of this process's sockets, on Linux."""
-    found = set()
-    with contextlib.suppress(OSError):
-        for name in os.listdir("/proc/self/fd"):
-            with contextlib.suppress(OSError):
-                if os.readlink(f"/proc/self/fd/{name}").startswith("socket:"):
-                    found.add(int(name))
-    return found
-
-
-def _limit_retransmission(descriptor: int, limit_ms: int) -> None:
-    """Gives a library's socket the options of a node's. The kernel would otherwise deliver a write minutes later, when a cable returns."""
-    if sys.platform != "linux":
-        return
-    with contextlib.suppress(OSError):
-        stream = socket.socket(fileno=descriptor)
-        try:
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limit_ms)
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        finally:
-            stream.detach()
