@@ -53,7 +53,9 @@ impl Site {
     fn report_reach(&mut self, node: usize, reached: u32) {
         let node = self.nodes[node];
         let session = self.machine.session(node).expect("a session").id;
-        self.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch: None, reached, total: 1 });
+        let owned = self.machine.ownership("cryo");
+        let epoch = (owned.owner == Some(node)).then_some(owned.epoch);
+        self.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch, reached, total: 1 });
     }
 
     fn report(&mut self, node: usize, segment: &str) {
@@ -177,6 +179,9 @@ fn drain_to_a_node_that_reads_few_devices_waits_for_its_path_check() {
             devices: 4,
         });
         assert!(!progress(&site.machine, lab_a, since).done);
+        let session = site.machine.session(node).expect("a session").id;
+        site.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch: None, reached: 1, total: 1 });
+        assert!(!progress(&site.machine, lab_a, since).done, "the node made this report as a standby");
         site.report_reach(1, has_path.into());
         assert_eq!((progress(&site.machine, lab_a, since).done, site.machine.draining(lab_a)), (has_path, has_path));
     }

@@ -51,6 +51,12 @@ impl Machine {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
             return Err(Rejection::new(ErrorCode::BadRequest, msg!(unknown_segment_or_node, segment, update.node)));
         }
+        // A standby's report can arrive after the grant. Its check does not show every fault, so it must not confirm the new owner.
+        let is_late = update.epoch.is_none() && self.stored_ownership(update.segment).owner == Some(update.node);
+        let is_good = !ReachReport { reached: update.reached, total: update.total, at: self.time, since: self.time }.is_poor();
+        if is_late && is_good && self.feature_level() >= FeatureLevel::Four {
+            return Ok(Reply::Done);
+        }
         self.store_reach_report(update.segment, update.node, update.reached.min(update.total), update.total, effects);
         self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);

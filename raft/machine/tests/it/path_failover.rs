@@ -2,7 +2,7 @@
 
 use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin};
 use labkeeper_model::site::{DeviceSpec, Fencing, Register, SegmentSpec, SiteSpec, TagSpec};
-use labkeeper_model::{LeaseTerms, Name, NodeId, SessionId, Timestamp};
+use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId, SessionId, Timestamp};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -15,7 +15,7 @@ fn site(segment: &str, fencing: Fencing) -> SiteSpec {
     SiteSpec { segments, devices: [(name("oven"), oven)].into(), ..SiteSpec::default() }
 }
 
-/// Three nodes, of which the first owns both segments. No time passes.
+/// Three nodes, of which the first owns both segments. Each entry takes a millisecond.
 struct Site(Machine);
 
 impl Site {
@@ -38,7 +38,8 @@ impl Site {
     }
 
     fn apply(&mut self, command: LogCommand) {
-        let stamp = EntryStamp { index: self.0.applied() + 1, time: Timestamp::from_millis(1_000), term: 1 };
+        let index = self.0.applied() + 1;
+        let stamp = EntryStamp { index, time: Timestamp::from_millis(i64::try_from(index).expect("few entries")), term: 1 };
         self.0.apply(stamp, command).reply.expect("an accepted command");
         assert_eq!(self.0.violations(), vec![]);
     }
@@ -47,11 +48,16 @@ impl Site {
         self.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", "")));
     }
 
+    fn report(&mut self, node: NodeId, epoch: Option<Epoch>, reached: u32) {
+        let session = self.0.session(node).expect("a session").id;
+        self.apply(LogCommand::ReportReach { node, session, segment: "hall".into(), epoch, reached, total: 1 });
+    }
+
     /// Reports how many devices each node reaches, completes the handover if there is one, and returns the owner.
     fn owner_after(&mut self, reached: [u32; 3]) -> u64 {
         for (node, reached) in (1..=3).map(NodeId).zip(reached) {
-            let session = self.0.session(node).expect("a session").id;
-            self.apply(LogCommand::ReportReach { node, session, segment: "hall".into(), epoch: None, reached, total: 1 });
+            let owned = self.0.ownership("hall");
+            self.report(node, (owned.owner == Some(node)).then_some(owned.epoch), reached);
         }
         let owned = self.0.ownership("hall");
         if let Some((node, _)) = owned.owner.zip(owned.successor) {
@@ -66,6 +72,19 @@ fn cooldown_delays_only_a_return_from_level_four() {
     for (level, owners) in [(FeatureLevel::Three, [2, 2, 2]), (FeatureLevel::Four, [2, 3, 3])] {
         let mut site = Site::start(level);
         assert_eq!([[0, 1, 1], [1, 0, 1], [1, 1, 0]].map(|reached| site.owner_after(reached)), owners, "{level}");
+    }
+}
+
+#[test]
+fn late_report_of_a_standby_does_not_confirm_it_as_the_owner_from_level_four() {
+    for level in [FeatureLevel::Three, FeatureLevel::Four] {
+        let mut site = Site::start(level);
+        let is_confirmed = |site: &Site| site.0.reach_view(NodeId(1), "hall").expect("a view").is_owner_confirmed;
+        assert_eq!((site.owner_after([0, 1, 1]), is_confirmed(&site)), (2, false));
+        site.report(NodeId(2), None, 1);
+        assert_eq!(is_confirmed(&site), level < FeatureLevel::Four, "{level}");
+        site.report(NodeId(2), Some(site.0.ownership("hall").epoch), 1);
+        assert!(is_confirmed(&site), "{level}");
     }
 }
 
