@@ -82,6 +82,8 @@ def test_interrupting_a_plan_stops_its_ramp_and_resuming_continues_it(site, lab,
         magnet = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
 
     def interrupt_when_ramping(interruption):
+        # The engine resumes its devices before it leaves the paused state, in which it refuses another pause.
+        until(lambda: engine.state == "running", "the plan runs")
         until(lambda: (ramp := lab.read(MAGNET).ramp) and (ramp.state, ramp.target) == ("ramping", 120), "the magnet ramps")
         getattr(engine, interruption)()
 
