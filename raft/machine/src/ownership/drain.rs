@@ -24,7 +24,7 @@ impl Machine {
             return;
         }
         let handover = self.takeovers_without_control(segment).find(|record| record.cause == TakeoverCause::Drained);
-        let recent = handover.filter(|record| record.assigned.saturating_add(UNDO_WITHIN) > self.time);
+        let recent = handover.filter(|record| self.granted_at(record).saturating_add(UNDO_WITHIN) > self.time);
         let Some(node) = recent.and_then(|record| record.from) else { return };
         let is_alive = self.sessions.get(&node).is_some_and(|session| session.alive);
         let is_needed = self.reach_view(node, segment).is_some_and(|view| view.have_all_failed && !view.has_reported_poor());

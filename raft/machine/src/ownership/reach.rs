@@ -68,9 +68,10 @@ impl Machine {
         self.reach_reports.get(segment)?.get(&node).copied()
     }
 
-    /// Returns whether a node's last report is of good reach, and is not older than `time`.
+    /// Returns whether a node's last report is of good reach, and is newer than `time`. The commands of one batch share their time,
+    /// so a report with the time of a grant may precede it.
     pub(crate) fn has_good_reach_since(&self, segment: &str, node: NodeId, time: Timestamp) -> bool {
-        self.reach_report(segment, node).is_some_and(|report| !report.is_poor() && report.at >= time)
+        self.reach_report(segment, node).is_some_and(|report| !report.is_poor() && report.at > time)
     }
 
     /// Stores how many devices of a segment a node reaches.
@@ -100,7 +101,7 @@ impl Machine {
     pub(crate) fn skips_cooldown(&self, segment: &str, node: NodeId) -> bool {
         let is_running = self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
         let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else { return false };
-        let is_recent = |record: &TakeoverRecord| record.assigned.saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved;
+        let is_recent = |record: &TakeoverRecord| self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved;
         let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX && self.takeovers.front().is_some_and(|oldest| is_recent(oldest));
         let is_loss = |record: &TakeoverRecord| record.from == Some(node) && record.cause == TakeoverCause::PoorReach && is_recent(record);
         !may_lack_records && !self.takeovers_of(segment).any(is_loss)

@@ -47,6 +47,12 @@ impl Machine {
         self.takeovers.iter().rev().map(|record| &**record).filter(move |record| record.segment == segment)
     }
 
+    /// Returns the time of a grant, for comparisons with timers. A correction of the time moves it with them while the grant is in force.
+    pub(super) fn granted_at(&self, takeover: &TakeoverRecord) -> Timestamp {
+        let ownership = self.stored_ownership(&takeover.segment);
+        if (ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch) { ownership.since } else { takeover.assigned }
+    }
+
     /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
     pub fn takeovers_without_control(&self, segment: &str) -> impl Iterator<Item = &TakeoverRecord> {
         self.takeovers_of(segment).take_while(move |record| !self.has_gained_control(record))
@@ -61,7 +67,7 @@ impl Machine {
         takeover.report.is_some_and(|report| {
             report.devices_reached >= report.devices
                 || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
-                || self.has_good_reach_since(&takeover.segment, takeover.to, takeover.assigned)
+                || self.has_good_reach_since(&takeover.segment, takeover.to, self.granted_at(takeover))
         })
     }
 

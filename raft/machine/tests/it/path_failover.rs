@@ -3,6 +3,7 @@
 use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin};
 use labkeeper_model::site::{DeviceSpec, Fencing, Register, SegmentSpec, SiteSpec, TagSpec};
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId, SessionId, Timestamp};
+use std::time::Duration;
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -15,7 +16,7 @@ fn site(segment: &str, fencing: Fencing) -> SiteSpec {
     SiteSpec { segments, devices: [(name("oven"), oven)].into(), ..SiteSpec::default() }
 }
 
-/// Three nodes, of which the first owns both segments. Each entry takes a millisecond.
+/// Three nodes, of which the first owns both segments. Time passes only on request.
 struct Site(Machine);
 
 impl Site {
@@ -38,10 +39,19 @@ impl Site {
     }
 
     fn apply(&mut self, command: LogCommand) {
-        let index = self.0.applied() + 1;
-        let stamp = EntryStamp { index, time: Timestamp::from_millis(i64::try_from(index).expect("few entries")), term: 1 };
+        let stamp = EntryStamp { index: self.0.applied() + 1, time: Timestamp::from_millis(1_000), term: 1 };
         self.0.apply(stamp, command).reply.expect("an accepted command");
         assert_eq!(self.0.violations(), vec![]);
+    }
+
+    fn wait_a_second(&mut self) {
+        let stamp = EntryStamp { index: self.0.applied() + 1, time: self.0.time().saturating_add(Duration::from_secs(1)), term: 1 };
+        self.0.apply(stamp, LogCommand::PlaceSegments).reply.expect("an accepted command");
+    }
+
+    fn set_time_forward(&mut self) {
+        let to = self.0.time().saturating_add(Duration::from_secs(3_600));
+        self.apply(Operation::CorrectTime { to, corrections: 0 }.into_command(RequestOrigin::new("ann", "")));
     }
 
     fn configure(&mut self, site: SiteSpec) {
@@ -59,6 +69,10 @@ impl Site {
             let owned = self.0.ownership("hall");
             self.report(node, (owned.owner == Some(node)).then_some(owned.epoch), reached);
         }
+        self.complete_handover()
+    }
+
+    fn complete_handover(&mut self) -> u64 {
         let owned = self.0.ownership("hall");
         if let Some((node, _)) = owned.owner.zip(owned.successor) {
             self.apply(LogCommand::ReleaseSegment { node, session: owned.session, segment: "hall".into(), epoch: owned.epoch });
@@ -80,12 +94,36 @@ fn late_report_of_a_standby_does_not_confirm_it_as_the_owner_from_level_four() {
     for level in [FeatureLevel::Three, FeatureLevel::Four] {
         let mut site = Site::start(level);
         let is_confirmed = |site: &Site| site.0.reach_view(NodeId(1), "hall").expect("a view").is_owner_confirmed;
-        assert_eq!((site.owner_after([0, 1, 1]), is_confirmed(&site)), (2, false));
+        assert_eq!((site.owner_after([0, 1, 1]), is_confirmed(&site)), (2, false), "a report has the time of the grant");
+        site.wait_a_second();
         site.report(NodeId(2), None, 1);
         assert_eq!(is_confirmed(&site), level < FeatureLevel::Four, "{level}");
         site.report(NodeId(2), Some(site.0.ownership("hall").epoch), 1);
         assert!(is_confirmed(&site), "{level}");
     }
+}
+
+#[test]
+fn setting_the_time_forward_neither_completes_a_drain_nor_prevents_its_undoing() {
+    let mut site = Site::start(FeatureLevel::Four);
+    assert_eq!(site.owner_after([1, 1, 0]), 1);
+    site.wait_a_second();
+    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
+    assert_eq!(site.complete_handover(), 2);
+    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
+    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
+    site.set_time_forward();
+    assert_eq!(site.0.takeovers_without_control("hall").next().map(|takeover| takeover.to), Some(node));
+    site.report(node, Some(epoch), 0);
+    assert!(!site.0.draining(NodeId(1)));
+}
+
+#[test]
+fn setting_the_time_forward_keeps_the_cooldown_for_the_previous_owner() {
+    let mut site = Site::start(FeatureLevel::Four);
+    assert_eq!(site.owner_after([0, 1, 0]), 2);
+    site.set_time_forward();
+    assert_eq!(site.owner_after([1, 0, 0]), 2);
 }
 
 #[test]
