@@ -101,6 +101,25 @@ def test_timeout_of_the_device_ends_an_unanswered_handshake_with_a_serial_server
         assert other.send(b"still open") == 10
 
 
+def test_timeout_of_the_device_ends_the_handshake_with_each_address_of_a_serial_server(monkeypatch):
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()):
+        addresses, errors = socket.getaddrinfo(*server.getsockname(), type=socket.SOCK_STREAM), []
+
+        class RecordingSocket(socket.socket):
+            def connect(self, address):
+                try:
+                    super().connect(address)
+                except OSError as error:
+                    errors.append(type(error))
+                    raise
+
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_: addresses * 2)
+        monkeypatch.setattr(socket, "socket", RecordingSocket)
+        with pytest.raises(TimeoutError):
+            TRANSPORTS["serial"](_address.parse(f"serial://socket://127.0.0.1:{server.getsockname()[1]}"), 500).connect()
+        assert len(errors) == 2 and TimeoutError not in errors, "pyserial's own timeout ended a handshake"
+
+
 def test_node_and_tools_accept_the_same_links(tmp_path):
     rng = random.Random(54)
     starts = ["tcp://h:1", "tcp://h", "host://h:2", "visa://GPIB0::1", "visa://", "serial:///dev/x", "serial://x", "serial://COM1"]

@@ -33,8 +33,8 @@ def limit_retransmission(descriptor: int, limit_ms: int) -> None:
 
 @contextlib.contextmanager
 def handshake_timeout(seconds: float) -> Iterator[None]:
-    """Aborts the TCP handshakes that begin in this block and are unanswered after `seconds`. Their failure becomes a `TimeoutError`."""
-    before, aborted = descriptors(), threading.Event()
+    """Every `seconds`, aborts the unanswered TCP handshakes that began in this block. Their failure becomes a `TimeoutError`."""
+    before, aborted, ended = descriptors(), threading.Event(), threading.Event()
 
     def abort() -> None:
         if sys.platform != "linux":
@@ -45,7 +45,12 @@ def handshake_timeout(seconds: float) -> Iterator[None]:
                     aborted.set()
                     stream.shutdown(socket.SHUT_RDWR)
 
-    timer = threading.Timer(seconds, abort)
+    def watch() -> None:
+        # A host name can have several addresses, which are tried in turn.
+        while not ended.wait(seconds):
+            abort()
+
+    timer = threading.Thread(target=watch)
     timer.start()
     try:
         yield
@@ -54,7 +59,7 @@ def handshake_timeout(seconds: float) -> Iterator[None]:
             raise TimeoutError from error
         raise
     finally:
-        timer.cancel()
+        ended.set()
         timer.join()
 
 
