@@ -10,10 +10,10 @@ use labkeeper_tests::harness::auth::PASSWORD;
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::client::quality;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
-use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3, V0_2, V0_3};
+use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3};
 use labkeeper_tests::harness::{cli, released, wait};
-use labkeeper_tests::{Client, Cluster};
-use serde_json::Value;
+use labkeeper_tests::{Client, Cluster, repo};
+use serde_json::{Value, json};
 use std::path::Path;
 
 #[test]
@@ -177,6 +177,33 @@ const LEVEL_3_COMMANDS: &[&str] = &[
     "preset push DIR/presets --force",
 ];
 
+/// The same for a new site of one node, in which a client has recorded a run.
+const LEVEL_4_COMMANDS: &[&str] = &[
+    "runs ls",
+    "runs search scan",
+    "runs show 1",
+    "runs show 99",
+    "runs wait 1",
+    "runs follow 1",
+    "runs download 1 --out DIR/run.csv",
+    "runs edit 1 --label first",
+    "runs stop 1",
+    "runs delete 1 --yes",
+    "runs queue",
+    "runs start nothing",
+    "runs pause nothing",
+    "runs resume nothing",
+    "outage",
+    "outage resume program/nothing",
+    "outage end program/nothing",
+    "stop cryo/bank-cryo/gain",
+    "cluster voters",
+    "cluster voters set lab-a --force",
+    "cluster voters reset",
+    "site pull FILE",
+    "oidc show",
+];
+
 /// Returns the exit status of each command and the keys that it prints. A command that prompts for a password or a secret gets one.
 async fn cli_interface(program: &Program, endpoints: &str, dir: &Path, commands: &[&str]) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
@@ -297,6 +324,33 @@ const ROUTES: &[&str] = &[
     "/api/v1/screens/save",
     "/api/v1/images",
     "/api/v1/tags/measure",
+    "/api/v1/access/approve",
+    "/api/v1/access/oidc/start",
+    "/api/v1/access/oidc/finish",
+    "/api/v1/oidc",
+    "/api/v1/oidc/group",
+    "/api/v1/oidc/provider",
+    "/api/v1/outage",
+    "/api/v1/outage/end",
+    "/api/v1/outage/resume",
+    "/api/v1/programs",
+    "/api/v1/runs/delete",
+    "/api/v1/runs/document",
+    "/api/v1/runs/download",
+    "/api/v1/runs/edit",
+    "/api/v1/runs/list",
+    "/api/v1/runs/pause",
+    "/api/v1/runs/record",
+    "/api/v1/runs/report",
+    "/api/v1/runs/rows",
+    "/api/v1/runs/start",
+    "/api/v1/runs/stop",
+    "/api/v1/site/edit",
+    "/api/v1/site/explore",
+    "/api/v1/site/keys",
+    "/api/v1/site/schema",
+    "/api/v1/site/versions",
+    "/api/v1/tags/set-and-measure",
     "/ca.crt",
     "/lite",
     "/lite.css",
@@ -350,6 +404,17 @@ const LEVEL_3_GET_PATHS: &[&str] = &[
     "/api/v1/logbook",
     "/api/v1/runs?device=chiller-1",
     "/api/v1/array?tag=cryo/calc/rise",
+];
+
+/// The same for a new site with a recorded run.
+const LEVEL_4_GET_PATHS: &[&str] = &[
+    "/api/v1/outage",
+    "/api/v1/programs",
+    "/api/v1/runs/list",
+    "/api/v1/runs/record?id=1",
+    "/api/v1/runs/record?id=99",
+    "/api/v1/runs/rows?run=1",
+    "/api/v1/site/versions",
 ];
 
 async fn response_interface(client: &Client, paths: &[&str]) -> anyhow::Result<InterfaceLines> {
@@ -482,11 +547,30 @@ async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Resu
     cluster.finish()
 }
 
+#[tokio::test]
+async fn no_released_interface_of_a_site_at_level_4_is_removed() -> anyhow::Result<()> {
+    let cluster = Cluster::without_faults(1).await?;
+    let (client, socket) = (&cluster.nodes[0].client, cluster.nodes[0].admin_sock().display().to_string());
+    for (path, request) in [
+        ("/api/v1/runs/start", json!({"requestId": "01a28527-f485-76f9-b1ba-6dc8aa4421d9", "label": "scan"})),
+        ("/api/v1/runs/rows", json!({"run": 1, "columns": [{"name": "x", "unit": "mm", "element": "u8", "lengths": [1], "data": "AQ=="}]})),
+        ("/api/v1/runs/report", json!({"id": 1, "rows": 1, "end": "done"})),
+    ] {
+        let (status, text) = client.post(path, &request).await?;
+        ensure!(status == 200, "{path}: {text}");
+    }
+    check_all([
+        ("level-4-answers.txt", response_interface(client, LEVEL_4_GET_PATHS).await?),
+        ("level-4-command-line.txt", cli_interface(&Program::under_test()?, &socket, cluster.dir(), LEVEL_4_COMMANDS).await?),
+    ])?;
+    cluster.finish()
+}
+
 /// The two files use every key of the release, and the release accepts them.
 #[tokio::test]
 async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Result<()> {
-    for release in [V0_2, V0_3] {
-        let (release_dir, dir) = (release.folder().join("promises"), tempfile::tempdir()?);
+    for version in ["0.2.0", "0.3.0", "0.4.0"] {
+        let (release_dir, dir) = (repo::root().join("tests/released").join(version).join("promises"), tempfile::tempdir()?);
         cli::run("", &["site", "check", &release_dir.join("site.toml").display().to_string()]).await?.with_code(0)?;
         // `restore` reads node.toml first, and then fails on the missing backup. It opens no port.
         let (config, backup) = (dir.path().join("node.toml"), dir.path().join("missing.lkb").display().to_string());
