@@ -49,8 +49,13 @@ impl Machine {
 
     /// Returns the time of a grant, for comparisons with timers. A correction of the time moves it with them while the grant is in force.
     pub(super) fn granted_at(&self, takeover: &TakeoverRecord) -> Timestamp {
+        self.in_force_since(takeover).unwrap_or(takeover.assigned)
+    }
+
+    /// Returns `None` once the grant has ended. The node's later reach reports say nothing about this takeover.
+    fn in_force_since(&self, takeover: &TakeoverRecord) -> Option<Timestamp> {
         let ownership = self.stored_ownership(&takeover.segment);
-        if (ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch) { ownership.since } else { takeover.assigned }
+        ((ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch)).then_some(ownership.since)
     }
 
     /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
@@ -67,7 +72,7 @@ impl Machine {
         takeover.report.is_some_and(|report| {
             report.devices_reached >= report.devices
                 || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
-                || self.has_good_reach_since(&takeover.segment, takeover.to, self.granted_at(takeover))
+                || self.in_force_since(takeover).is_some_and(|since| self.has_good_reach_since(&takeover.segment, takeover.to, since))
         })
     }
 

@@ -156,3 +156,17 @@ fn new_home_is_a_planned_move_unless_failback_is_off() {
     assert_eq!(["hall", "yard"].map(|segment| lab.0.successor_under(&next, &name(segment))), [Some(NodeId(3)), None]);
     assert_eq!(lab.0.successor_under(&SiteSpec { failback: None, ..next }, &name("hall")), None);
 }
+
+#[test]
+fn standby_report_of_a_former_owner_does_not_complete_a_drain() {
+    let mut site = Site::start(FeatureLevel::Four);
+    let is_unfinished = |site: &Site| site.0.takeovers_without_control("hall").any(|takeover| takeover.from == Some(NodeId(1)));
+    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
+    assert_eq!(site.complete_handover(), 2);
+    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
+    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
+    assert_eq!((site.owner_after([1, 0, 1]), is_unfinished(&site)), (3, true));
+    site.wait_a_second();
+    site.report(node, None, 1);
+    assert!(is_unfinished(&site), "no node has gained control");
+}
