@@ -152,7 +152,7 @@ pub enum LogCommand {
         node: NodeId,
         session: SessionId,
         segment: String,
-        /// The epoch under which the node owns the segment; `None` if it was asked to probe.
+        /// The epoch under which the node owns the segment; `None` if it has only checked its path.
         epoch: Option<Epoch>,
         /// The number of devices that responded.
         reached: u32,

@@ -8,7 +8,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId};
-use labkeeper_ownership::reach::{Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, SegmentReach, UPDATE_EVERY};
+use labkeeper_ownership::reach::{Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, Report, SegmentReach, UPDATE_EVERY};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::BTreeMap;
@@ -108,8 +108,8 @@ impl Probes {
                 let is_routine = reach.is_check_routine(&view);
                 self.checks.spawn_blocking(move || (segment, id, check(&site, &instruments, source, is_routine)));
             }
-            if let Some(count) = actions.report {
-                tokio::spawn(report(context.clone(), session, segment.to_string(), view.is_owner.then_some(view.epoch), count));
+            if let Some(Report { count, epoch }) = actions.report {
+                tokio::spawn(report(context.clone(), session, segment.to_string(), epoch, count));
             }
         }
     }

@@ -104,12 +104,20 @@ pub struct Instrument {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckId(u64);
 
+/// A reach report for the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Report {
+    pub count: ReachCount,
+    /// `None` on a standby, and on an owner that has a path but no response. Good reach with an epoch confirms that the owner works.
+    pub epoch: Option<Epoch>,
+}
+
 /// The work that the caller must start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Actions {
     /// Check the instruments, and pass the result to [`SegmentReach::handle_answers`].
     pub check: Option<CheckId>,
-    pub report: Option<ReachCount>,
+    pub report: Option<Report>,
 }
 
 /// The schedule of one segment's checks.
@@ -175,7 +183,7 @@ impl SegmentReach {
         Actions { check: self.checks.start_if_due(now), report }
     }
 
-    fn update_owner(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<ReachCount> {
+    fn update_owner(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<Report> {
         let count = self.owner.update(instruments, &mut self.checks, now)?;
         let responding = ReachCount::of(instruments, |instrument| instrument.contact == Contact::Responding);
         let is_working = !count.is_poor() && !responding.is_poor();
@@ -186,10 +194,11 @@ impl SegmentReach {
         // Nodes that have failed, and a drain that waits for this takeover, need to know that this owner works.
         let must_confirm =
             !view.is_owner_confirmed && ((has_control && view.is_takeover_partial) || (is_working && !view.poor_nodes.is_empty()));
-        ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now)).then_some(count)
+        let epoch = (has_control || count.is_poor()).then_some(view.epoch);
+        ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now)).then_some(Report { count, epoch })
     }
 
-    fn update_standby(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<ReachCount> {
+    fn update_standby(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<Report> {
         // Any usable node gets a segment without an owner, so a check would decide nothing.
         view.owner?;
         let is_owner_poor = view.is_owner_poor();
@@ -215,7 +224,7 @@ impl SegmentReach {
             return None;
         }
         self.checks.schedule(Some(now.saturating_add(CONFIRM_AFTER)));
-        (is_repeated || !(count.is_poor() || is_owner_poor)).then_some(count)
+        (is_repeated || !(count.is_poor() || is_owner_poor)).then_some(Report { count, epoch: None })
     }
 }
 

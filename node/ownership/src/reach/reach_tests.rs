@@ -61,10 +61,11 @@ impl Rig {
                 let checked = self.instruments.iter().filter(|instrument| instrument.coverage != Coverage::Nothing);
                 self.reach.handle_answers(check, checked.map(|instrument| (instrument.name.clone(), answer)).collect());
             }
-            reports.extend(report.map(|count| (elapsed, count.reached)));
-            if let Some(count) = report.filter(|_| !self.loses_reports) {
+            reports.extend(report.map(|report| (elapsed, report.count.reached)));
+            if let Some(Report { count, epoch }) = report.filter(|_| !self.loses_reports) {
                 self.view.report = Some(ReachReport { reached: count.reached, total: count.total, at: Timestamp(0), since: Timestamp(0) });
                 self.store(ME, count.is_poor());
+                self.view.is_owner_confirmed &= !self.view.is_owner || epoch.is_some();
             }
             self.now = self.now.saturating_add(UPDATE_EVERY);
         }
@@ -221,4 +222,14 @@ fn takeover_of_few_instruments_is_confirmed_only_with_a_path_to_the_others() {
         rig.view.is_takeover_partial = true;
         assert!(matches!(rig.run(60_000, Contact::Responding, answer)[..], [(_, count)] if count == reached), "{answer:?}");
     }
+}
+
+#[test]
+fn repaired_path_confirms_the_owner_only_once_an_instrument_responds() {
+    let mut rig = Rig::new(ME, Coverage::WithoutLogin);
+    rig.view.is_takeover_partial = true;
+    assert_eq!(rig.run(2_000, Contact::Disconnected, Answer::Missing), [(400, 0)]);
+    assert!(matches!(rig.run(12_000, Contact::Disconnected, Answer::Accepted)[..], [(_, 1)]));
+    assert!(!rig.view.is_owner_confirmed, "the login still fails");
+    assert_eq!((rig.run(60_000, Contact::Responding, Answer::Accepted), rig.view.is_owner_confirmed), (vec![(0, 1)], true));
 }

@@ -51,13 +51,18 @@ impl Machine {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
             return Err(Rejection::new(ErrorCode::BadRequest, msg!(unknown_segment_or_node, segment, update.node)));
         }
-        // A standby's report can arrive after the grant. Its check does not show every fault, so it must not confirm the new owner.
-        let is_late = update.epoch.is_none() && self.stored_ownership(update.segment).owner == Some(update.node);
-        let is_good = !ReachReport { reached: update.reached, total: update.total, at: self.time, since: self.time }.is_poor();
-        if is_late && is_good && self.feature_level() >= FeatureLevel::Four {
-            return Ok(Reply::Done);
+        let ownership = self.stored_ownership(update.segment);
+        let mut report = ReachReport { reached: update.reached.min(update.total), total: update.total, at: self.time, since: self.time };
+        // A report without an epoch is the result of a path check, possibly from before the grant. A check does not show every fault.
+        // It therefore only replaces the owner's poor report, and gets the time of the grant so that it does not confirm the owner.
+        let is_path_check = update.epoch.is_none() && ownership.owner == Some(update.node);
+        if is_path_check && !report.is_poor() && self.feature_level() >= FeatureLevel::Four {
+            if self.reach_report(update.segment, update.node).is_none_or(|before| !before.is_poor()) {
+                return Ok(Reply::Done);
+            }
+            report.at = ownership.since;
         }
-        self.store_reach_report(update.segment, update.node, update.reached.min(update.total), update.total, effects);
+        self.store_reach_report(update.segment, update.node, report, effects);
         self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);
         Ok(Reply::Done)
@@ -75,9 +80,8 @@ impl Machine {
     }
 
     /// Stores how many devices of a segment a node reaches.
-    pub(crate) fn store_reach_report(&mut self, segment: &str, node: NodeId, reached: u32, total: u32, effects: &mut Vec<Effect>) {
+    pub(crate) fn store_reach_report(&mut self, segment: &str, node: NodeId, mut report: ReachReport, effects: &mut Vec<Effect>) {
         let reports = self.reach_reports.entry(segment.to_owned()).or_default();
-        let mut report = ReachReport { reached, total, at: self.time, since: self.time };
         if let Some(before) = reports.get(&node).filter(|before| before.is_poor() == report.is_poor()) {
             report.since = before.since;
         }

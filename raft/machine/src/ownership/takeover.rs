@@ -8,7 +8,7 @@
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
+use crate::state::{ReachReport, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::{Epoch, NodeId, Timestamp, msg};
 use std::sync::Arc;
@@ -112,7 +112,8 @@ impl Machine {
         if let Some(report) =
             takeover.report.filter(|_| is_poor && self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to))
         {
-            self.store_reach_report(&takeover.segment, takeover.to, report.devices_reached, report.devices, effects);
+            let reach = ReachReport { reached: report.devices_reached, total: report.devices, at: self.time, since: self.time };
+            self.store_reach_report(&takeover.segment, takeover.to, reach, effects);
             self.review_placement(effects);
         }
     }

@@ -127,7 +127,7 @@ pub struct ReachReport {
     pub reached: u32,
     /// The total number of devices.
     pub total: u32,
-    /// When the node reported this, in site time.
+    /// When the node reported this, in site time. An owner's report of a repaired path has the time of its grant.
     pub at: Timestamp,
     /// When the node's reach last changed between poor and good.
     pub since: Timestamp,

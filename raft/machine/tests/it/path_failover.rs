@@ -170,3 +170,22 @@ fn standby_report_of_a_former_owner_does_not_complete_a_drain() {
     site.report(node, None, 1);
     assert!(is_unfinished(&site), "no node has gained control");
 }
+
+#[test]
+fn repaired_path_keeps_the_owner_but_does_not_complete_a_drain() {
+    let mut site = Site::start(FeatureLevel::Four);
+    let is_unfinished = |site: &Site| site.0.takeovers_without_control("hall").any(|takeover| takeover.from == Some(NodeId(1)));
+    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
+    assert_eq!(site.complete_handover(), 2);
+    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
+    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
+    assert_eq!(site.owner_after([0, 0, 0]), 2);
+    site.wait_a_second();
+    site.report(node, None, 1);
+    site.report(NodeId(3), None, 1);
+    site.set_time_forward();
+    assert_eq!((site.complete_handover(), is_unfinished(&site)), (2, true));
+    site.report(node, Some(epoch), 1);
+    site.report(node, None, 1);
+    assert!(!is_unfinished(&site), "a late report does not withdraw the confirmation");
+}

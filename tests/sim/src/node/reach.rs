@@ -8,7 +8,7 @@ use crate::node::outbox::ProposalKind;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::Epoch;
 use labkeeper_ownership::reach::{
-    Actions, Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, SegmentReach, UPDATE_EVERY,
+    Actions, Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, Report, SegmentReach, UPDATE_EVERY,
 };
 use std::time::Duration;
 
@@ -40,9 +40,9 @@ impl Node {
             if let Some(check) = check.filter(|_| env.config.mutation != Some(Mutation::NoPathChecks)) {
                 self.start_check(env, segment, check);
             }
-            if let Some(ReachCount { reached, total }) = report {
+            if let Some(Report { count: ReachCount { reached, total }, epoch }) = report {
                 env.log(|| format!("n{} reaches {reached} of {total} in s{segment}", self.index));
-                let (segment, epoch) = (self.plant.segments[segment].clone(), view.is_owner.then_some(view.epoch));
+                let segment = self.plant.segments[segment].clone();
                 self.propose(env, ProposalKind::Other, LogCommand::ReportReach { node: self.id, session, segment, epoch, reached, total });
             }
         }
