@@ -108,7 +108,7 @@ pub struct CheckId(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     pub count: ReachCount,
-    /// `None` on a standby, and on an owner that has a path but no response. Good reach with an epoch confirms that the owner works.
+    /// `None` on a standby, and on an owner that has a path but no control. Good reach with an epoch confirms that the owner works.
     pub epoch: Option<Epoch>,
 }
 
@@ -187,8 +187,11 @@ impl SegmentReach {
         let count = self.owner.update(instruments, &mut self.checks, now)?;
         let responding = ReachCount::of(instruments, |instrument| instrument.contact == Contact::Responding);
         let is_working = !count.is_poor() && !responding.is_poor();
+        let logged_in = ReachCount::of(instruments, |instrument| {
+            instrument.coverage != Coverage::WithoutLogin || matches!(instrument.contact, Contact::Responding | Contact::Silent)
+        });
         // The other instruments would not respond to any node, such as the units behind a gateway that are switched off.
-        let has_control = is_working || (!count.is_poor() && responding.reached > 0);
+        let has_control = is_working || (!count.is_poor() && !logged_in.is_poor() && responding.reached > 0);
         self.follows_poor_owner &= !is_working;
         self.failure = count.is_poor().then(|| Failure::new(self.owner.lost(), view, !self.follows_poor_owner));
         // Nodes that have failed, and a drain that waits for this takeover, need to know that this owner works.

@@ -233,3 +233,14 @@ fn repaired_path_confirms_the_owner_only_once_an_instrument_responds() {
     assert!(!rig.view.is_owner_confirmed, "the login still fails");
     assert_eq!((rig.run(60_000, Contact::Responding, Answer::Accepted), rig.view.is_owner_confirmed), (vec![(0, 1)], true));
 }
+
+#[test]
+fn takeover_of_few_instruments_is_not_confirmed_while_the_logins_to_the_others_fail() {
+    let mut rig = Rig::new(ME, Coverage::WithoutLogin);
+    let failing =
+        |name| Instrument { name: Name::new(name).expect("a name"), contact: Contact::Disconnected, ..rig.instruments[0].clone() };
+    let failing = ["a", "b"].map(failing);
+    rig.instruments.extend(failing);
+    rig.view.is_takeover_partial = true;
+    assert_eq!(rig.run(60_000, Contact::Responding, Answer::Accepted), [(3_000, 1)]);
+}
