@@ -139,6 +139,7 @@ pub(super) fn takeover_to_wire(record: &TakeoverRecord) -> v1::TakeoverRecord {
         assigned_unix_ns: record.assigned.0,
         log_index: record.log_index,
         report: record.report.as_ref().map(report_to_wire),
+        gained_control: record.gained_control,
     }
 }
 
@@ -154,6 +155,7 @@ pub(super) fn takeover_from_wire(record: v1::TakeoverRecord) -> Result<Arc<Takeo
         assigned: Timestamp(record.assigned_unix_ns),
         log_index: record.log_index,
         report: record.report.map(report_from_wire),
+        gained_control: record.gained_control,
     }))
 }
 

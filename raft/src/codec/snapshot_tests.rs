@@ -50,6 +50,15 @@ fn state_round_trips() {
 }
 
 #[test]
+fn result_of_a_takeover_round_trips() {
+    for result in [None, Some(false), Some(true)] {
+        let mut dump = Dump { feature_level: FeatureLevel::Four, ..populated_machine().dump() };
+        Arc::make_mut(&mut dump.takeovers[0]).gained_control = result;
+        assert_eq!(decode(&encode(&dump)).expect("the encoded bytes decode").takeovers, dump.takeovers);
+    }
+}
+
+#[test]
 fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
     use labkeeper_machine::alarms::Alarms;
     use labkeeper_machine::notifications::{Outbox, PendingNotification, RouteStats};

@@ -335,6 +335,7 @@ fn state() -> Dump {
         assigned: Timestamp(5),
         log_index: 1_200,
         report: Some(TakeoverReport { connected: Timestamp(6), read: Timestamp(7), enabled: Timestamp(8), devices_reached: 3, devices: 4 }),
+        gained_control: None,
     };
     let first_takeover =
         TakeoverRecord { from: None, cause: TakeoverCause::FirstOwner, last_renewal: None, ended: None, report: None, ..takeover.clone() };

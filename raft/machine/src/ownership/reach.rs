@@ -63,6 +63,7 @@ impl Machine {
             report.at = ownership.since;
         }
         self.store_reach_report(update.segment, update.node, report, effects);
+        self.store_takeover_result(update.segment);
         self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);
         Ok(Reply::Done)
@@ -106,7 +107,8 @@ impl Machine {
         let is_running = self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
         let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else { return false };
         let is_recent = |record: &TakeoverRecord| self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved;
-        let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX && self.takeovers.front().is_some_and(|oldest| is_recent(oldest));
+        let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX
+            && self.takeovers.get(self.next_evicted_takeover()).is_some_and(|oldest| is_recent(oldest));
         let is_loss = |record: &TakeoverRecord| record.from == Some(node) && record.cause == TakeoverCause::PoorReach && is_recent(record);
         !may_lack_records && !self.takeovers_of(segment).any(is_loss)
     }

@@ -35,11 +35,23 @@ impl Machine {
             assigned: self.time,
             log_index: self.applied,
             report: None,
+            gained_control: None,
         };
         self.takeovers.push_back(Arc::new(record));
         while self.takeovers.len() > TAKEOVERS_MAX {
-            self.takeovers.pop_front();
+            self.takeovers.remove(self.next_evicted_takeover());
         }
+    }
+
+    /// Returns the index of the oldest record that no drain waits for. Without its record, a drain would count as done. The newer half is
+    /// always kept, because alarms and outages need the latest records.
+    pub(super) fn next_evicted_takeover(&self) -> usize {
+        let is_awaited = |record: &TakeoverRecord| {
+            self.feature_level() >= FeatureLevel::Four
+                && record.from.is_some_and(|node| self.draining.contains(&node))
+                && self.takeovers_without_control(&record.segment).any(|unfinished| unfinished.epoch == record.epoch)
+        };
+        self.takeovers.iter().take(TAKEOVERS_MAX / 2).position(|record| !is_awaited(record)).unwrap_or(0)
     }
 
     /// Returns the recorded takeovers of a segment, newest first.
@@ -63,17 +75,31 @@ impl Machine {
         self.takeovers_of(segment).take_while(move |record| !self.has_gained_control(record))
     }
 
-    /// The owner must have read half of the instruments, or have confirmed that its path is not the reason why it has not. A program starts
-    /// on any node, so it does not count.
+    /// The owner must have read half of the instruments, or have confirmed that its path is not the reason why it has not.
     fn has_gained_control(&self, takeover: &TakeoverRecord) -> bool {
-        let devices = self.site.devices.iter().filter(|(_, device)| device.segment.as_str() == takeover.segment);
-        let programs = devices.filter(|(name, _)| crate::runs::is_program(&self.site, name)).count();
-        let instruments = |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
         takeover.report.is_some_and(|report| {
-            report.devices_reached >= report.devices
-                || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
+            takeover.gained_control.unwrap_or_else(|| self.has_read_half(&takeover.segment, report))
                 || self.in_force_since(takeover).is_some_and(|since| self.has_good_reach_since(&takeover.segment, takeover.to, since))
         })
+    }
+
+    /// A program starts on any node, so it does not count.
+    fn has_read_half(&self, segment: &str, report: TakeoverReport) -> bool {
+        let devices = self.site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
+        let programs = devices.filter(|(name, _)| crate::runs::is_program(&self.site, name)).count();
+        let instruments = |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
+        report.devices_reached >= report.devices || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
+    }
+
+    /// Stores the result of a segment's latest takeover, so that a later failure or configuration does not change it.
+    pub(super) fn store_takeover_result(&mut self, segment: &str) {
+        if self.feature_level() < FeatureLevel::Four {
+            return;
+        }
+        let result = self.takeovers_of(segment).next().and_then(|record| record.report.map(|_| self.has_gained_control(record)));
+        if let Some(record) = self.takeovers.iter_mut().rfind(|record| record.segment == segment) {
+            Arc::make_mut(record).gained_control = result;
+        }
     }
 
     pub(crate) fn report_takeover(
@@ -93,6 +119,7 @@ impl Machine {
         let record = Arc::make_mut(record);
         record.report = Some(clamp_step_times(reported, record.assigned, latest));
         let takeover = record.clone();
+        self.store_takeover_result(segment);
         self.audit_takeover(&takeover);
         effects.push(Effect::TakenOver { segment: segment.to_owned() });
         self.end_takeover_grace(segment, effects);

@@ -160,6 +160,8 @@ pub struct TakeoverRecord {
     pub log_index: LogIndex,
     /// The new owner's report; `None` until it arrives.
     pub report: Option<TakeoverReport>,
+    /// Whether the new owner has had control under this grant; `None` without a report, and below feature level 4.
+    pub gained_control: Option<bool>,
 }
 
 /// The timing of a takeover, by the new owner's clock. When it is stored, the times are clamped so that no step precedes the grant or the
@@ -224,6 +226,7 @@ mod tests {
             assigned: at(2_600),
             log_index: 9,
             report: Some(TakeoverReport { connected: at(2_650), read: at(2_700), enabled: at(2_750), devices_reached: 3, devices: 4 }),
+            gained_control: None,
         }
     }
 

@@ -1,12 +1,16 @@
 //! The moves of a segment whose owners lose their paths, and the moves that a new configuration causes.
 
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin};
-use labkeeper_model::site::{DeviceSpec, Fencing, Register, SegmentSpec, SiteSpec, TagSpec};
+use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin, TAKEOVERS_MAX};
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, PythonLink, PythonOptions, Register, SegmentSpec, SiteSpec, Source, TagSpec};
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId, SessionId, Timestamp};
 use std::time::Duration;
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
+}
+
+fn digest() -> String {
+    "a".repeat(PythonOptions::DIGEST_LEN)
 }
 
 fn site(segment: &str, fencing: Fencing) -> SiteSpec {
@@ -24,7 +28,7 @@ impl Site {
         let mut site = Self(Machine::new());
         for n in 1..=3 {
             let (grpc, http, reach) = (format!("n{n}:7600"), format!("http://n{n}:7680"), vec!["*".into()]);
-            let node = NodeInfo { name: name(&format!("n{n}")), instance: [n; 16], grpc, http, reach, driver_digests: [].into() };
+            let node = NodeInfo { name: name(&format!("n{n}")), instance: [n; 16], grpc, http, reach, driver_digests: [digest()].into() };
             site.apply(if n == 1 {
                 LogCommand::InitializeSite { level, site_id: [7; 16], node }
             } else {
@@ -72,6 +76,19 @@ impl Site {
         self.complete_handover()
     }
 
+    /// Drains the first node, and reports the takeover by the second. Returns the new owner and its epoch.
+    fn drain(&mut self, devices_reached: u32, devices: u32) -> (NodeId, Epoch) {
+        self.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
+        assert_eq!(self.complete_handover(), 2);
+        let (node, segment, epoch, read) = (NodeId(2), "hall".into(), self.0.ownership("hall").epoch, self.0.time());
+        self.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached, devices });
+        (node, epoch)
+    }
+
+    fn is_drain_unfinished(&self) -> bool {
+        self.0.takeovers_without_control("hall").any(|takeover| takeover.from == Some(NodeId(1)))
+    }
+
     fn complete_handover(&mut self) -> u64 {
         let owned = self.0.ownership("hall");
         if let Some((node, _)) = owned.owner.zip(owned.successor) {
@@ -108,10 +125,7 @@ fn setting_the_time_forward_neither_completes_a_drain_nor_prevents_its_undoing()
     let mut site = Site::start(FeatureLevel::Four);
     assert_eq!(site.owner_after([1, 1, 0]), 1);
     site.wait_a_second();
-    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
-    assert_eq!(site.complete_handover(), 2);
-    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
-    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
+    let (node, epoch) = site.drain(0, 1);
     site.set_time_forward();
     assert_eq!(site.0.takeovers_without_control("hall").next().map(|takeover| takeover.to), Some(node));
     site.report(node, Some(epoch), 0);
@@ -160,32 +174,67 @@ fn new_home_is_a_planned_move_unless_failback_is_off() {
 #[test]
 fn standby_report_of_a_former_owner_does_not_complete_a_drain() {
     let mut site = Site::start(FeatureLevel::Four);
-    let is_unfinished = |site: &Site| site.0.takeovers_without_control("hall").any(|takeover| takeover.from == Some(NodeId(1)));
-    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
-    assert_eq!(site.complete_handover(), 2);
-    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
-    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
-    assert_eq!((site.owner_after([1, 0, 1]), is_unfinished(&site)), (3, true));
+    let (node, _) = site.drain(0, 1);
+    assert_eq!((site.owner_after([1, 0, 1]), site.is_drain_unfinished()), (3, true));
     site.wait_a_second();
     site.report(node, None, 1);
-    assert!(is_unfinished(&site), "no node has gained control");
+    assert!(site.is_drain_unfinished(), "no node has gained control");
 }
 
 #[test]
 fn repaired_path_keeps_the_owner_but_does_not_complete_a_drain() {
     let mut site = Site::start(FeatureLevel::Four);
-    let is_unfinished = |site: &Site| site.0.takeovers_without_control("hall").any(|takeover| takeover.from == Some(NodeId(1)));
-    site.apply(Operation::SetDraining { node: NodeId(1), draining: true }.into_command(RequestOrigin::new("ann", "")));
-    assert_eq!(site.complete_handover(), 2);
-    let (node, segment, epoch, read) = (NodeId(2), "hall".into(), site.0.ownership("hall").epoch, site.0.time());
-    site.apply(LogCommand::ReportTakeover { node, segment, epoch, connected: read, read, enabled: read, devices_reached: 0, devices: 1 });
+    let (node, epoch) = site.drain(0, 1);
     assert_eq!(site.owner_after([0, 0, 0]), 2);
     site.wait_a_second();
     site.report(node, None, 1);
     site.report(NodeId(3), None, 1);
     site.set_time_forward();
-    assert_eq!((site.complete_handover(), is_unfinished(&site)), (2, true));
+    assert_eq!((site.complete_handover(), site.is_drain_unfinished()), (2, true));
     site.report(node, Some(epoch), 1);
     site.report(node, None, 1);
-    assert!(!is_unfinished(&site), "a late report does not withdraw the confirmation");
+    assert!(!site.is_drain_unfinished(), "a late report does not withdraw the confirmation");
+}
+
+#[test]
+fn completed_drain_is_not_undone_by_a_later_failure() {
+    for owner_stops in [true, false] {
+        let mut site = Site::start(FeatureLevel::Four);
+        let (node, epoch) = site.drain(0, 1);
+        site.wait_a_second();
+        site.report(node, Some(epoch), 1);
+        if owner_stops {
+            site.apply(LogCommand::EndSession { node, session: site.0.ownership("hall").session });
+            site.report(NodeId(3), Some(site.0.ownership("hall").epoch), 0);
+        } else {
+            site.owner_after([1, 0, 0]);
+        }
+        assert_eq!((site.is_drain_unfinished(), site.0.draining(NodeId(1))), (false, true), "{owner_stops}");
+    }
+}
+
+#[test]
+fn removing_a_program_does_not_complete_a_drain() {
+    let mut lab = Site::start(FeatureLevel::Four);
+    let mut with_program = site("hall", Fencing::LeaseOnly);
+    let (code, digest, class) = ("scan 1.0".into(), digest(), "Scan".into());
+    let python = Some(PythonOptions { code, digest, class, link: PythonLink::None, ..PythonOptions::default() });
+    let tags = [(name("step"), TagSpec { source: Source::Method { is_pushed: false }, ..TagSpec::default() })].into();
+    let (segment, driver, address) = (name("hall"), DriverKind::Python, "python:scan".into());
+    with_program.devices.insert(name("scan"), DeviceSpec { segment, driver, address, python, tags, ..DeviceSpec::default() });
+    lab.configure(with_program);
+    lab.drain(1, 2);
+    assert!(lab.is_drain_unfinished(), "only the program runs");
+    lab.configure(site("hall", Fencing::LeaseOnly));
+    assert!(lab.is_drain_unfinished());
+}
+
+#[test]
+fn takeovers_of_other_segments_do_not_complete_a_drain() {
+    let mut lab = Site::start(FeatureLevel::Four);
+    lab.drain(0, 1);
+    let mut next = site("hall", Fencing::LeaseOnly);
+    next.segments.extend((0..TAKEOVERS_MAX).map(|n| (name(&format!("s{n}")), SegmentSpec::default())));
+    lab.configure(next);
+    assert_eq!((lab.is_drain_unfinished(), lab.0.takeovers().count()), (true, TAKEOVERS_MAX));
 }
