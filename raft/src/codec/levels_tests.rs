@@ -98,6 +98,11 @@ fn level_3_file_is_frozen() {
 }
 
 #[test]
+fn level_4_file_is_frozen() {
+    assert_eq!(crc32fast::hash(LEVEL_ADDITIONS[3].1.as_bytes()), 0x5255_d7b2, "levels/4.txt is released; give a new field a new level");
+}
+
+#[test]
 fn command_requires_the_level_of_its_newest_field() {
     for command in every_command() {
         let newer = matches!(command.operation(), Some(Operation::RaiseFeatureLevel { .. }));
