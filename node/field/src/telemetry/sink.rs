@@ -2,7 +2,7 @@
 //! latest samples, which is for display, gets them through each tag's deadband. Never waits.
 
 use super::alarm_feed::{AlarmFeed, TagInput};
-use super::arrays::{Array, MeasuredArray};
+use super::arrays::{Array, ArraySlot, MeasuredArray};
 use super::deadband::Deadband;
 use super::device_message;
 use super::latest::LatestSamples;
@@ -32,7 +32,7 @@ struct TagSink {
     deadband: Mutex<Deadband>,
     quality_message: Mutex<Option<Arc<str>>>,
     /// Keeps the latest array of an array tag in memory.
-    array: Mutex<Option<Arc<MeasuredArray>>>,
+    array: Option<Arc<ArraySlot>>,
     raw_readings: Option<SharedReadings>,
     alarms: Option<TagInput>,
     recorded: Option<Arc<labkeeper_recorder::TagInput>>,
@@ -64,7 +64,7 @@ impl BusSink {
                 let recorded = recording.input(&path).cloned();
                 let (deadband, quality_message) = Default::default();
                 // The array from a replaced bus belongs to the latest sample, so it stays until the next reading.
-                let array = Mutex::new(spec.array.as_ref().and_then(|_| latest.arrays.get(&path)));
+                let array = spec.array.as_ref().map(|_| latest.arrays.slot(&path));
                 (
                     tag.clone(),
                     TagSink { id, deadband_width: spec.deadband, deadband, quality_message, array, raw_readings, alarms, recorded },
@@ -105,11 +105,8 @@ impl BusSink {
 
 impl SampleSink for BusSink {
     fn array(&self, device: &Name, tag: &Name, array: Arc<Array>, time: Timestamp) {
-        let Some(row) = self.find(device, tag) else { return };
-        let Some(path) = self.latest.path(row.id) else { return };
-        let measured = Arc::new(MeasuredArray { array, time });
-        self.latest.arrays.publish(path, &measured);
-        *row.array.lock() = Some(measured);
+        let Some(slot) = self.find(device, tag).and_then(|row| row.array.as_ref()) else { return };
+        *slot.lock() = Some(Arc::new(MeasuredArray { array, time }));
     }
 
     fn mark_unreliable(&self, device: &Name, tag: &Name) {
