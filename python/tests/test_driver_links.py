@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sysconfig
 import termios
+import threading
 import tomllib
 from pathlib import Path
 
@@ -341,9 +342,38 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
     good(lab, "hall/m/sweep_progress", lambda text: text not in ("", "at 0", "at 1", "at 2"))
     begin(5)
     lab.set("hall/door/opened", 1)
-    until(lambda: line.values["SWEEP"] == 0 and "CLEANUP 1" in line.writes, "the safe value is reached in steps")
+    until(lambda: line.values["SWEEP"] == 0, "the safe value is reached in steps")
+    until(lambda: "CLEANUP 1" in line.writes, "the other setter has cleaned up")
     steps = [float(write.split()[1]) for write in line.writes[line.writes.index("HALT 1") :] if write.startswith("SWEEP")]
     assert steps == sorted(steps, reverse=True) and len(steps) > 2
+
+
+@pytest.mark.parametrize(("kind", "quenches"), [("tcp", 0), ("serial", 0), ("tcp", 1)])
+def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, kind, quenches):
+    is_armed, is_in_step, has_tripped = threading.Event(), threading.Event(), threading.Event()
+
+    class SlowLine(Line):
+        def answer(self, sent):
+            if sent.startswith(b"QUENCH?") and is_armed.is_set():
+                is_in_step.set()
+                has_tripped.wait()
+            return super().answer(sent)
+
+    link = link_to(stack, line := SlowLine(), kind)
+    stack.callback(has_tripped.set)
+    text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field")
+    site, lab = start(stack, tmp_path, env, text)
+    good(lab, "hall/m/volts")
+    wait_for_interlock(site)
+    lab.set("hall/m/field", 5, wait="written")
+    is_armed.set()
+    until(is_in_step.is_set, "a step waits for the instrument")
+    lab.set("hall/door/opened", 1)
+    until(lambda: "tripped" in site.cli("interlocks"), "the interlock has tripped")
+    line.values["QUENCH"] = quenches
+    has_tripped.set()
+    until(lambda: "HALT 1" in line.writes, "the stop arrives")
+    assert line.writes[:3] == ["TARGET 5", "CLEANUP 1", "HALT 1"]
 
 
 def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):

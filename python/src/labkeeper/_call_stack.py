@@ -1,4 +1,4 @@
-"""Inspects the call stack of a program's run: the place of a call in the code, its task, and whether it polls or cleans up."""
+"""Inspects the call stack of a program or a setter: the place of a call in the code, its task, and whether it polls or cleans up."""
 
 from __future__ import annotations
 
@@ -99,6 +99,17 @@ def _is_cleanup(frame: FrameType, *, with_joins: bool) -> bool:
 def is_in_cleanup(outermost: CodeType) -> bool:
     """Whether the call comes from a `finally` block or an `__exit__` method."""
     return any(_is_cleanup(frame, with_joins=True) for frame in _program_frames(outermost))
+
+
+def _has_exception_argument(frame: FrameType) -> bool:
+    names, varargs, _, values = inspect.getargvalues(frame)
+    return any(isinstance(value, BaseException) for value in [*map(values.get, names), *values.get(varargs or "", ())])
+
+
+def is_in_setter_cleanup(outermost: CodeType) -> bool:
+    """Like `is_in_cleanup`, but an `__exit__` method counts only after an exception. Without one, it may commit the setter's value."""
+    frames = (frame for frame in _program_frames(outermost) if _is_cleanup(frame, with_joins=True))
+    return any(frame.f_code.co_name != "__exit__" or _has_exception_argument(frame) for frame in frames)
 
 
 def starts_cleanup_threads(thread: int, outermost: CodeType) -> bool:

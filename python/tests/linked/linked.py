@@ -57,10 +57,11 @@ class Magnet(Supply):
     def write_field(self, value: float) -> None:
         self.link.tell(f"{self.unit}TARGET {value:g}")
         try:
-            while self.ask("FIELD") != value:
-                if self.ask("QUENCH"):
-                    raise RuntimeError("the magnet has quenched")
+            while not self.ask("QUENCH"):
+                if self.ask("FIELD") == value:
+                    return
                 sleep(0.05)
+            raise RuntimeError("the magnet has quenched")
         finally:
             self.link.tell(f"{self.unit}CLEANUP 1")
 

@@ -19,6 +19,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from threading import current_thread
 
+from .._call_stack import is_in_setter_cleanup
 from ._link import Link, MethodThread
 
 _sleep = time.sleep
@@ -53,7 +54,7 @@ class _SetterThread(MethodThread):
         self._setter, self._link, self._timeout = setter, link, timeout
         self.step_ends: queue.SimpleQueue[Pause | BaseException | None] = queue.SimpleQueue()
         self.may_continue: queue.SimpleQueue[bool] = queue.SimpleQueue()
-        self._is_stopped = self._is_query = False
+        self._is_stopped = self._is_stop_pending = self._is_query = False
         # The link's count of receipts at the last send of this step, and the time that the setter has slept since.
         self._receipts_at_send: int | None = None
         self._slept = 0.0
@@ -69,6 +70,7 @@ class _SetterThread(MethodThread):
             self.step_ends.put(None)
 
     def sleep(self, seconds: float) -> None:
+        self._raise_if_stopped()
         self._slept += seconds
         if self._can_pause(after_command=self._slept >= self._timeout / 2):
             self._pause(seconds)
@@ -76,6 +78,7 @@ class _SetterThread(MethodThread):
             _sleep(seconds)
 
     def before_send(self, data: bytes) -> None:
+        self._raise_if_stopped()
         if self._slept and self._can_pause(after_command=True):
             self._pause(0)
         self._is_query, self._receipts_at_send, self._slept = b"?" in data, self._link._receipts, 0.0
@@ -87,10 +90,15 @@ class _SetterThread(MethodThread):
 
     def _pause(self, seconds: float) -> None:
         self.step_ends.put(Pause(seconds))
-        self._is_stopped = not self.may_continue.get()
+        self._is_stopped = self._is_stop_pending = not self.may_continue.get()
         self._receipts_at_send, self._slept = None, 0.0
         self._link._discard_input()
-        if self._is_stopped:
+        self._raise_if_stopped()
+
+    def _raise_if_stopped(self) -> None:
+        """A setter that has paused within its cleanup finishes that first."""
+        if self._is_stop_pending and not is_in_setter_cleanup(self.run.__code__):
+            self._is_stop_pending = False
             raise _Stopped
 
 

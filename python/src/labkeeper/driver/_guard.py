@@ -15,8 +15,10 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
+from types import CodeType
 from typing import Any
 
+from .._call_stack import is_in_setter_cleanup
 from .._wire import to_value
 from ._class import Action, Driver, Member, Tag, members, setters
 from ._harmless import is_harmless, is_plain_query
@@ -36,6 +38,8 @@ class _Call:
     write: dict[str, Any] | None = None
     """The subject of the question to the node. None for the method that the node has requested."""
     checks_sends: bool = False
+    stepped_by: CodeType | None = None
+    """The function that runs the steps, if this is a step of a long setter."""
 
 
 class _ThreadState(threading.local):
@@ -93,11 +97,11 @@ class Guard:
             yield
 
     @contextlib.contextmanager
-    def setter_step(self, member: Member, value: Any) -> Iterator[None]:
-        """Runs a step of a long setter. The node checks its value before the step, and before each send."""
+    def setter_step(self, member: Member, value: Any, stepped_by: CodeType) -> Iterator[None]:
+        """Runs a step of a long setter. The node checks its value before the step, and before each send outside its cleanup."""
         write = {"tag": member.name, "value": _written_value(member, [value])}
         self._obtain(write)
-        with self._setting("call", _Call(member.name, write, checks_sends=True)):
+        with self._setting("call", _Call(member.name, write, checks_sends=True, stepped_by=stepped_by)):
             yield
 
     @contextlib.contextmanager
@@ -152,7 +156,13 @@ class Guard:
     def _check_send(self, data: bytes) -> None:
         call = self._thread.call
         if call and call.checks_sends:
-            self._obtain(None if call.tag in self._ending_setters else call.write)
+            try:
+                self._obtain(None if call.tag in self._ending_setters else call.write)
+            except WriteRefused:
+                # A refusal or an error within a step starts the setter's cleanup before the runtime can end the setter.
+                if not call.stepped_by or not is_in_setter_cleanup(call.stepped_by):
+                    raise
+                self._obtain(None)
         elif not call and self._thread.restriction and not is_plain_query(data):
             raise self._refusal(f"only getters and setters may use the link, because {self._thread.restriction}")
 

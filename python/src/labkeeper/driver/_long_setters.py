@@ -136,7 +136,7 @@ class LongSetters:
     def _step(self, tag: str) -> None:
         run = self._running[tag]
         try:
-            with self._guard.setter_step(self._members[tag], run.value), self._in_step(run):
+            with self._guard.setter_step(self._members[tag], run.value, self._step.__code__), self._in_step(run):
                 progress = next(run.steps)
         except StopIteration:
             del self._running[tag]
@@ -161,7 +161,7 @@ class LongSetters:
 
     def _blocking_steps(self, driver: Driver, member: Member, setter: Callable[[Any, Any], Any], value: Any) -> Generator[Pause, Any, None]:
         def guarded() -> None:
-            with self._guard.setter_step(member, value):
+            with self._guard.setter_step(member, value, guarded.__code__):
                 setter(driver, value)
 
         # An interruption of the main thread would leave the setter's thread running beside the next method.
