@@ -1,6 +1,7 @@
 """VISA and serial links, shared links, long setters and the timeout of `open()`. The instrument's state decides."""
 
 import contextlib
+import functools
 import os
 import random
 import signal
@@ -374,6 +375,17 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, 
     has_tripped.set()
     until(lambda: "HALT 1" in line.writes, "the stop arrives")
     assert line.writes[:3] == ["TARGET 5", "CLEANUP 1", "HALT 1"]
+
+
+def test_long_setter_cleans_up_when_an_edit_gives_its_segment_a_new_epoch(stack, tmp_path, env):
+    text = add_device(HEAD + "[segments.yard]\n", CODE, "m", "Magnet", link_to(stack, line := Line(), "tcp"))
+    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
+    pid = good(lab, "hall/m/pid")
+    lab.set("hall/m/field", 5, wait="written")
+    site.apply(with_hosted(segment="hall"))
+    good(lab, "hall/m/pid", lambda new: new != pid)
+    assert line.writes[:2] == ["TARGET 5", "CLEANUP 1"]
 
 
 def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):

@@ -5,7 +5,8 @@
 //! | a command, a step of a ramp, a takeover write, a heartbeat, a safe value | each send | each send | each send, if it has one |
 //! | the first step of an action with its own timeout | each send | each send | its start |
 //! | a later step of an action | each send | its start | none |
-//! | the cleanup of an action | each send | none | none |
+//! | a later step of a long setter | each send | its start; holds and interlocks also each send outside its cleanup | none |
+//! | the cleanup of an action or a long setter | each send | none | none |
 //!
 //! A refused send closes the link, and the cleanup could then not stop a motion. That is why a later step is checked only at its start.
 //! The setters that a driver's own code calls are always checked, by the same [`WriteRules`].

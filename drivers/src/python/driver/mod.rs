@@ -182,9 +182,15 @@ impl PythonDriver {
     }
 
     /// Runs one step of a long setter. The process asks the write guard about its tag and value before the step and before each send.
+    ///
+    /// As for an action, the epoch is checked only at the step's start, because a refusal would also block the setter's cleanup. Without
+    /// control, the setter waits for the end of its bus.
     async fn resume_setter(&mut self) -> Result<(), DriverError> {
-        let options = self.options.clone();
-        let permit = SendPermit::new(Box::new(move || options.check_control()), Arc::new(SystemClock));
+        if self.options.check_control().is_err() {
+            return Ok(());
+        }
+        let lease_check = Arc::clone(&self.options.lease_check);
+        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock));
         self.port.as_ref().ok_or_else(not_running_error)?.send(ToDriverKind::ResumeSetter(true), self.begin_by());
         let response = self.await_response("a step of a long setter", self.device.timeout, &permit).await;
         self.finish_call(response).map(drop)
