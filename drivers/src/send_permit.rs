@@ -87,10 +87,11 @@ impl SendPermit {
     }
 
     fn decide(&self) -> Result<(), String> {
+        // The conditions can wait for the lock of the replicated state, so the lease is checked after them.
+        let check = |conditions: &Mutex<Conditions>| conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard());
+        let conditions = check(&self.each_send).and_then(|()| check(&self.start));
         (self.guard.lock())()?;
-        for conditions in [&self.each_send, &self.start] {
-            conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard())?;
-        }
+        conditions?;
         if self.time_left().is_zero() { Err("the deadline has passed".to_owned()) } else { Ok(()) }
     }
 
@@ -195,6 +196,22 @@ mod tests {
             ];
             permits.iter().filter(|_| is_started).for_each(SendPermit::mark_started);
             assert_eq!(permits.map(|permit| permit.check()), [is_started, is_started, false, false]);
+        }
+    }
+
+    #[test]
+    fn lease_that_ends_while_the_conditions_are_checked_refuses_the_write() {
+        for result in [Ok(()), Err("blocked".to_owned())] {
+            let has_lease = Arc::new(AtomicBool::new(true));
+            let lease = Arc::clone(&has_lease);
+            let slow_condition: WriteGuard = Box::new(move || {
+                lease.store(false, Ordering::SeqCst);
+                result.clone()
+            });
+            let permit = permit_with(move || if has_lease.load(Ordering::SeqCst) { Ok(()) } else { Err("the lease has ended".to_owned()) })
+                .for_each_send(Some(slow_condition), None);
+            assert!(!permit.check());
+            assert_eq!(permit.refusal(), Some("the lease has ended"));
         }
     }
 

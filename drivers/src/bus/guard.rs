@@ -70,10 +70,11 @@ pub enum Restriction {
 }
 
 impl BusOptions {
-    /// Checks the lease and the epoch.
+    /// Checks the epoch and the lease. The lease comes last, because the check of the epoch can wait for a lock.
     pub(crate) fn check_control(&self) -> Result<(), String> {
+        let ownership = self.rules.check_owner();
         (self.lease_check)()?;
-        self.rules.check_owner()
+        ownership
     }
 }
 

@@ -297,19 +297,29 @@ async fn successor_disconnects_the_old_owner_which_then_only_reads() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_write_of_an_owner_frozen_between_check_and_send_is_not_delivered() {
+    // The command's guard is called just before the last lease check, in the same thread.
+    thread_local!(static IS_LAST_CHECK: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
     if !crate::skip::has_program("mosquitto") {
         return;
     }
     let broker = Broker::start_anonymous().await;
     let mut device = broker.subscribe(&["-t", "set/#"]).await;
     let (old, lease) = options_with_lease(true);
-    let old = start_and_wait_for_reading(weather(&broker), old).await;
     let (frozen, mut is_frozen) = tokio::sync::mpsc::unbounded_channel();
     let (thaw, thawed) = std::sync::mpsc::channel();
-    // The lease check has already passed when the command's guard is called.
-    let guard = move || {
-        frozen.send(()).unwrap();
-        tokio::task::block_in_place(|| thawed.recv()).map_err(|error| error.to_string())
+    let (check, thawed) = (Arc::clone(&old.lease_check), parking_lot::Mutex::new(thawed));
+    let lease_check = Arc::new(move || {
+        let result = check();
+        if IS_LAST_CHECK.take() {
+            frozen.send(()).unwrap();
+            tokio::task::block_in_place(|| thawed.lock().recv()).unwrap();
+        }
+        result
+    });
+    let old = start_and_wait_for_reading(weather(&broker), BusOptions { lease_check, ..old }).await;
+    let guard = || {
+        IS_LAST_CHECK.set(true);
+        Ok(())
     };
     let takeover = async {
         is_frozen.recv().await;

@@ -32,7 +32,7 @@ async fn write_rejected_by_its_guard_keeps_the_connection() {
 }
 
 #[tokio::test]
-async fn lease_is_checked_before_the_write_guard() {
+async fn lease_is_checked_after_the_write_guard() {
     let has_lease = Arc::new(AtomicBool::new(true));
     let lease_check = Arc::clone(&has_lease);
     let lease_check = move || if lease_check.load(Ordering::SeqCst) { Ok(()) } else { Err("the lease has ended".to_owned()) };
@@ -40,11 +40,11 @@ async fn lease_is_checked_before_the_write_guard() {
     let bus = Bus::start(spec, BusOptions { lease_check: Arc::new(lease_check), ..BusOptions::default() });
     bus.wait_for_milestone(|device| device.first_reading_at.is_some()).await;
     bus.bus.write(&name("bank"), &name("a"), Value::U64(1), || Ok(())).await.unwrap();
-    has_lease.store(false, Ordering::SeqCst);
-    let refused = bus
-        .bus
-        .write(&name("bank"), &name("a"), Value::U64(2), || panic!("the guard must not be called after the lease check failed"))
-        .await;
+    let outlasts_lease = move || {
+        has_lease.store(false, Ordering::SeqCst);
+        Ok(())
+    };
+    let refused = bus.bus.write(&name("bank"), &name("a"), Value::U64(2), outlasts_lease).await;
     assert_eq!(refused, Err(WriteError::NotSent(NotSentReason::Guard("the lease has ended".into()))));
     assert_eq!(plant.writes().len(), 1);
     assert!(bus.bus.read(&name("bank"), &name("a")).await.is_ok(), "reads need no lease");
