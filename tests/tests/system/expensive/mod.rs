@@ -203,7 +203,7 @@ async fn over_socket(client: &Client, token: &str, path: &str) -> anyhow::Result
     }
 }
 
-/// For each included call, sends its most expensive request over gRPC and over all of its HTTP routes at once.
+/// For each included call, sends its most expensive request over gRPC and over all of its HTTP routes.
 async fn send_each(is_included: impl Fn(Call) -> bool) -> anyhow::Result<()> {
     let site = Site::start().await?;
     let permissions: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(repo::root().join("proto/rights.json"))?)?;
@@ -215,7 +215,14 @@ async fn send_each(is_included: impl Fn(Call) -> bool) -> anyhow::Result<()> {
         let routes = permissions["calls"][call.name()]["routes"].as_array().into_iter().flatten().filter_map(|route| route.as_str());
         let started_at = Instant::now();
         let http = try_join_all(routes.map(|route| over_http(&site.client, &token, route, &request)));
-        tokio::try_join!(over_grpc(&site.client, call, &request), http)?;
+        let grpc = over_grpc(&site.client, call, &request);
+        if matches!(call, Call::PlanSite | Call::ApplySite | Call::EditSite) {
+            // The node handles one configuration at a time, and refuses a second one after 15 s. A busy host needs longer for the first.
+            grpc.await?;
+            http.await?;
+        } else {
+            tokio::try_join!(grpc, http)?;
+        }
         // A check takes one poll interval, so fast calls are checked together with the next slow one.
         if started_at.elapsed() > GAP_MAX / 5 {
             site.check_undisturbed(&format!("{call:?}, which took {:.1?}", started_at.elapsed())).await?;
