@@ -58,10 +58,17 @@ impl LeaseHandle {
     /// no await in between.
     ///
     /// `effect` is how long the write can still take effect at the device. It matters only if it exceeds the node's write timeout.
+    /// `condition` is a further check. It runs before the clock is read, so it may wait for a lock.
     ///
     /// # Errors
     /// Returns the reason if the node has no lease, holds a different session, or the lease could expire before the write takes effect.
-    pub fn check_write_fence(&self, session: SessionId, effect: Duration) -> Result<(), String> {
+    pub fn check_write_fence(
+        &self,
+        session: SessionId,
+        effect: Duration,
+        condition: impl Fn() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let condition = condition();
         let held = *self.held.lock();
         match held {
             None => Err("this node's lease has ended".into()),
@@ -69,7 +76,7 @@ impl LeaseHandle {
             Some(held) if clock::boot() >= held.write_until.min(held.valid_until.saturating_sub(effect)) => {
                 Err("this node's lease is about to end and was not renewed".into())
             }
-            Some(_) => Ok(()),
+            Some(_) => condition,
         }
     }
 
@@ -133,12 +140,29 @@ impl LeaseHandle {
 mod tests {
     use super::*;
 
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn lease_for_a_minute() -> LeaseHandle {
+        let (lease_handle, until) = (LeaseHandle::default(), clock::boot().saturating_add(MINUTE));
+        *lease_handle.held.lock() = Some(HeldLease { session: SessionId(7), write_until: until, valid_until: until });
+        lease_handle
+    }
+
     #[test]
     fn write_that_could_outlast_the_lease_is_fenced() {
-        let lease_handle = LeaseHandle::default();
-        let minute = Duration::from_secs(60);
-        let until = clock::boot().saturating_add(minute);
-        *lease_handle.held.lock() = Some(HeldLease { session: SessionId(7), write_until: until, valid_until: until });
-        assert_eq!([minute / 2, minute].map(|effect| lease_handle.check_write_fence(SessionId(7), effect).is_ok()), [true, false]);
+        let lease_handle = lease_for_a_minute();
+        let is_allowed = |effect| lease_handle.check_write_fence(SessionId(7), effect, || Ok(())).is_ok();
+        assert_eq!([MINUTE / 2, MINUTE].map(is_allowed), [true, false]);
+    }
+
+    #[test]
+    fn lease_that_ends_while_the_condition_waits_fences_the_write() {
+        let lease_handle = lease_for_a_minute();
+        assert_eq!(lease_handle.check_write_fence(SessionId(7), Duration::ZERO, || Err("moved".into())), Err("moved".into()));
+        let outlasts_lease = || {
+            *lease_handle.held.lock() = None;
+            Ok(())
+        };
+        assert_eq!(lease_handle.check_write_fence(SessionId(7), Duration::ZERO, outlasts_lease), Err("this node's lease has ended".into()));
     }
 }

@@ -169,9 +169,10 @@ impl Segment {
             let cluster = context.cluster.clone();
             let bus = bus.address.clone();
             Arc::new(move || {
-                lease_handle.check_write_fence(session, effect)?;
-                let is_move_pending = cluster.read(|machine| machine.is_move_pending(&bus, session));
-                if is_move_pending { Err("the device's previous owner has not released it yet".into()) } else { Ok(()) }
+                lease_handle.check_write_fence(session, effect, || {
+                    let is_move_pending = cluster.read(|machine| machine.is_move_pending(&bus, session));
+                    if is_move_pending { Err("the device's previous owner has not released it yet".into()) } else { Ok(()) }
+                })
             })
         };
         let listeners = Listeners { raw_readings: &self.raw_readings, alarm_feed: &self.alarm_feed, recording: &self.recording };
