@@ -90,9 +90,12 @@ impl SendPermit {
         // The conditions can wait for the lock of the replicated state, so the lease is checked after them.
         let check = |conditions: &Mutex<Conditions>| conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard());
         let conditions = check(&self.each_send).and_then(|()| check(&self.start));
+        // The site time has a lock too, so the rest of the time until the deadline is measured on the boot clock.
+        let (since_ns, time_left) = (self.clock.boot_ns(), self.time_left());
         (self.guard.lock())()?;
         conditions?;
-        if self.time_left().is_zero() { Err("the deadline has passed".to_owned()) } else { Ok(()) }
+        let elapsed = Duration::from_nanos(self.clock.boot_ns().saturating_sub(since_ns));
+        if elapsed >= time_left { Err("the deadline has passed".to_owned()) } else { Ok(()) }
     }
 
     /// Checks whether the frame may be passed to the socket right now. A refusal is final.
@@ -212,6 +215,31 @@ mod tests {
                 .for_each_send(Some(slow_condition), None);
             assert!(!permit.check());
             assert_eq!(permit.refusal(), Some("the lease has ended"));
+        }
+    }
+
+    /// Each reading of the site time takes 10 ns.
+    #[derive(Default)]
+    struct SlowClock(AtomicU64);
+
+    impl Clock for SlowClock {
+        fn now(&self) -> Timestamp {
+            Timestamp(self.0.fetch_add(10, Ordering::SeqCst).try_into().unwrap())
+        }
+
+        fn boot_ns(&self) -> u64 {
+            self.0.load(Ordering::SeqCst)
+        }
+    }
+
+    #[test]
+    fn lease_or_deadline_that_ends_while_the_site_time_is_read_refuses_the_write() {
+        for (lease_ns, deadline_ns, refusal) in [(11, 11, None), (10, 11, Some("no lease")), (11, 10, Some("the deadline has passed"))] {
+            let clock = Arc::new(SlowClock::default());
+            let lease_clock = Arc::clone(&clock);
+            let lease_check = move || if lease_clock.boot_ns() < lease_ns { Ok(()) } else { Err("no lease".to_owned()) };
+            let permit = SendPermit::new(Box::new(lease_check), clock).for_each_send(None, Some(Timestamp(deadline_ns)));
+            assert_eq!((permit.check(), permit.refusal()), (refusal.is_none(), refusal));
         }
     }
 
