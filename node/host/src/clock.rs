@@ -62,7 +62,7 @@ pub fn boot() -> Moment {
     clock_file().map_or_else(real_boot, |file| {
         // Read the clock under the lock, so that a later caller never gets an earlier moment.
         let mut file = file.lock();
-        file.boot(real_boot())
+        file.boot(real_boot)
     })
 }
 

@@ -61,14 +61,15 @@ impl ClockFile {
     }
 
     /// Returns the skewed boot time. It never decreases as long as `real_boot` does not.
-    pub(super) fn boot(&mut self, real_boot: Moment) -> Moment {
-        self.reload(real_boot);
-        self.skewed_at(real_boot)
+    pub(super) fn boot(&mut self, real_boot: impl Fn() -> Moment) -> Moment {
+        self.reload(real_boot());
+        // The process may have been frozen while it read the file. A lease check must not get the time from before that.
+        self.skewed_at(real_boot())
     }
 
     /// Returns the skewed wall time for the real times of both clocks.
     pub(super) fn wall(&mut self, real_wall: Timestamp, real_boot: Moment) -> Timestamp {
-        let skewed_boot = i128::from(self.boot(real_boot).0);
+        let skewed_boot = i128::from(self.boot(|| real_boot).0);
         let step = i128::from(self.settings.step_ms) * 1_000_000;
         let wall = i128::from(real_wall.0) + skewed_boot - i128::from(real_boot.0) + step;
         Timestamp(i64::try_from(wall).unwrap_or(if wall < 0 { i64::MIN } else { i64::MAX }))
@@ -125,10 +126,17 @@ mod tests {
     #[test]
     fn rate_affects_both_clocks_and_step_only_the_wall_clock() {
         let (_dir, _, mut clocks) = clocks("rate = 1.5\nstep_ms = -3000\n");
-        assert_eq!(clocks.boot(Moment(100 * S)), Moment(100 * S));
-        assert_eq!(clocks.boot(Moment(102 * S)), Moment(103 * S));
+        assert_eq!(clocks.boot(|| Moment(100 * S)), Moment(100 * S));
+        assert_eq!(clocks.boot(|| Moment(102 * S)), Moment(103 * S));
         // The rate adds one second, and the step subtracts three.
         assert_eq!(clocks.wall(Timestamp::from_millis(50_000), Moment(102 * S)), Timestamp::from_millis(48_000));
+    }
+
+    #[test]
+    fn boot_time_includes_a_freeze_while_the_file_is_read() {
+        let (_dir, _, mut clocks) = clocks("rate = 1.0\n");
+        let real_boot = std::cell::Cell::new(Moment(100 * S));
+        assert_eq!(clocks.boot(|| real_boot.replace(Moment(104 * S))), Moment(104 * S));
     }
 
     #[test]
@@ -142,38 +150,38 @@ mod tests {
     #[test]
     fn rate_change_continues_from_the_current_time() {
         let (_dir, path, mut clocks) = clocks("rate = 2.0");
-        assert_eq!(clocks.boot(Moment(100 * S)), Moment(100 * S));
-        assert_eq!(clocks.boot(Moment(101 * S)), Moment(102 * S));
+        assert_eq!(clocks.boot(|| Moment(100 * S)), Moment(100 * S));
+        assert_eq!(clocks.boot(|| Moment(101 * S)), Moment(102 * S));
         std::fs::write(&path, "rate = 0.5\nstep_ms = 7000").expect("a file");
         let soon = Moment(101 * S + 49_000_000);
-        assert_eq!(clocks.boot(soon), Moment(102 * S + 98_000_000), "not read again before 50 ms have passed");
-        assert_eq!(clocks.boot(Moment(102 * S)), Moment(104 * S), "the old rate applies until the file is read");
-        assert_eq!(clocks.boot(Moment(104 * S)), Moment(105 * S));
+        assert_eq!(clocks.boot(|| soon), Moment(102 * S + 98_000_000), "not read again before 50 ms have passed");
+        assert_eq!(clocks.boot(|| Moment(102 * S)), Moment(104 * S), "the old rate applies until the file is read");
+        assert_eq!(clocks.boot(|| Moment(104 * S)), Moment(105 * S));
     }
 
     #[test]
     fn invalid_or_missing_file_changes_nothing() {
         let (_dir, path, mut clocks) = clocks("rate = 2.0");
-        assert_eq!(clocks.boot(Moment(101 * S)), Moment(101 * S), "the clock is real until the file is first read");
+        assert_eq!(clocks.boot(|| Moment(101 * S)), Moment(101 * S), "the clock is real until the file is first read");
         for (n, bad) in ["rate = -1.0", "rate = nan", "rate = 11.0", "rate = ", "", "speed = 2.0"].into_iter().enumerate() {
             std::fs::write(&path, bad).expect("a file");
             let real_boot = 102 + n as u64;
-            assert_eq!(clocks.boot(Moment(real_boot * S)), Moment((101 + 2 * (real_boot - 101)) * S), "{bad}");
+            assert_eq!(clocks.boot(|| Moment(real_boot * S)), Moment((101 + 2 * (real_boot - 101)) * S), "{bad}");
         }
         std::fs::remove_file(&path).expect("the file");
-        assert_eq!(clocks.boot(Moment(111 * S)), Moment(121 * S));
+        assert_eq!(clocks.boot(|| Moment(111 * S)), Moment(121 * S));
     }
 
     #[test]
     fn clock_may_stop_but_never_goes_back() {
         let (_dir, path, mut clocks) = clocks("rate = 0.0");
-        assert_eq!(clocks.boot(Moment(100 * S)), Moment(100 * S));
-        assert_eq!(clocks.boot(Moment(105 * S)), Moment(100 * S));
+        assert_eq!(clocks.boot(|| Moment(100 * S)), Moment(100 * S));
+        assert_eq!(clocks.boot(|| Moment(105 * S)), Moment(100 * S));
         let mut last = Moment(0);
         for n in 0..400_u64 {
             let text = format!("rate = {}", (n * 7 % 30) as f64 / 10.0);
             std::fs::write(&path, text).expect("a file");
-            let skewed_boot = clocks.boot(Moment(105 * S + n * 13_000_001));
+            let skewed_boot = clocks.boot(|| Moment(105 * S + n * 13_000_001));
             assert!(skewed_boot >= last, "{skewed_boot:?} after {last:?}");
             last = skewed_boot;
         }
