@@ -388,6 +388,32 @@ def test_long_setter_cleans_up_when_an_edit_gives_its_segment_a_new_epoch(stack,
     assert line.writes[:2] == ["TARGET 5", "CLEANUP 1"]
 
 
+def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack, tmp_path, env):
+    is_in_method, has_new_epoch = threading.Event(), threading.Event()
+
+    class SlowLine(Line):
+        def answer(self, sent):
+            if sent.startswith(b"LOOK?"):
+                is_in_method.set()
+                has_new_epoch.wait()
+            return super().answer(sent)
+
+    text = add_device(HEAD + "[segments.yard]\n", CODE, "m", "WatchingMagnet", link_to(stack, line := SlowLine(), "tcp"))
+    stack.callback(has_new_epoch.set)
+    text = add_device(text, CODE, "door", "Door", "own", segment="yard")
+    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
+    pid = good(lab, "hall/m/pid")
+    good(lab, "yard/door/opened")
+    lab.set("hall/m/field", 5, wait="written")
+    lab.set("yard/door/opened", 1)
+    until(is_in_method.is_set, "the method waits for the instrument")
+    site.apply(with_hosted(segment="hall"))
+    has_new_epoch.set()
+    good(lab, "hall/m/pid", lambda new: new != pid)
+    assert line.writes[:2] == ["TARGET 5", "CLEANUP 1"]
+
+
 def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):
     source = """
 import time

@@ -6,6 +6,7 @@
 //! | the first step of an action with its own timeout | each send | each send | its start |
 //! | a later step of an action | each send | its start | none |
 //! | a later step of a long setter | each send | its start; holds and interlocks also each send outside its cleanup | none |
+//! | an `@on` method | each send | its start; holds and interlocks also each setter that it calls | none |
 //! | the cleanup of an action or a long setter | each send | none | none |
 //!
 //! A refused send closes the link, and the cleanup could then not stop a motion. That is why a later step is checked only at its start.

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from time import sleep
 
-from labkeeper.driver import Driver, Pushed, action, tag
+from labkeeper.driver import Driver, Pushed, action, on, tag
 
 
 class Supply(Driver):
@@ -79,6 +79,14 @@ class Magnet(Supply):
     @action
     def halt(self) -> None:
         self.link.tell(f"{self.unit}HALT 1")
+
+
+class WatchingMagnet(Magnet):
+    @on("yard/door/opened")
+    def look(self, reading):
+        if float(reading):
+            self.ask("LOOK")
+            self.ask("FIELD")
 
 
 class Door(Driver):

@@ -181,16 +181,18 @@ impl PythonDriver {
         }
     }
 
-    /// Runs one step of a long setter. The process asks the write guard about its tag and value before the step and before each send.
+    /// Returns the permit for a step of a long setter or for an `@on` method. Without control, they wait for the end of their bus.
     ///
-    /// As for an action, the epoch is checked only at the step's start, because a refusal would also block the setter's cleanup. Without
-    /// control, the setter waits for the end of its bus.
-    async fn resume_setter(&mut self) -> Result<(), DriverError> {
-        if self.options.check_control().is_err() {
-            return Ok(());
-        }
+    /// As for an action, the epoch is checked only at the start, because a refused send closes the link that a cleanup needs.
+    fn step_permit(&self) -> Option<SendPermit> {
+        self.options.check_control().ok()?;
         let lease_check = Arc::clone(&self.options.lease_check);
-        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock));
+        Some(SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock)))
+    }
+
+    /// Runs one step of a long setter. The process asks the write guard about its tag and value before the step and before each send.
+    async fn resume_setter(&mut self) -> Result<(), DriverError> {
+        let Some(permit) = self.step_permit() else { return Ok(()) };
         self.port.as_ref().ok_or_else(not_running_error)?.send(ToDriverKind::ResumeSetter(true), self.begin_by());
         let response = self.await_response("a step of a long setter", self.device.timeout, &permit).await;
         self.finish_call(response).map(drop)
@@ -592,8 +594,7 @@ impl Driver for PythonDriver {
             // The change keeps waiting, and the process announces it again with each heartbeat.
             Some(_) => return Ok(()),
         };
-        let options = self.options.clone();
-        let permit = SendPermit::new(Box::new(move || options.check_control()), Arc::new(SystemClock));
+        let Some(permit) = self.step_permit() else { return Ok(()) };
         self.port.as_ref().ok_or_else(not_running_error)?.send(message, self.begin_by());
         self.permissions.refuses_sends = is_unguarded;
         let response = self.await_response("an @on method", self.device.timeout, &permit).await;
