@@ -405,8 +405,10 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/m/pid")
     good(lab, "yard/door/opened")
-    lab.set("hall/m/field", 5, wait="written")
+    # The driver starts the setter itself, so no open command delays the end of the bus until it has reconnected.
     lab.set("yard/door/opened", 1)
+    until(lambda: line.writes, "the setter has started")
+    lab.set("yard/door/opened", 2)
     until(is_in_method.is_set, "the method waits for the instrument")
     site.apply(with_hosted(segment="hall"))
     has_new_epoch.set()

@@ -84,7 +84,9 @@ class Magnet(Supply):
 class WatchingMagnet(Magnet):
     @on("yard/door/opened")
     def look(self, reading):
-        if float(reading):
+        if float(reading) == 1:
+            self.write_field(5)
+        if float(reading) == 2:
             self.ask("LOOK")
             self.ask("FIELD")
 
