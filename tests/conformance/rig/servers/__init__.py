@@ -45,7 +45,9 @@ def mirror(instrument: Instrument, update: Callable[[str, float, Fault | None], 
 
     def enqueue(name: str, value: float, fault: Fault | None) -> None:
         changes.append((name, value, fault))
-        asyncio.run_coroutine_threadsafe(flush(), loop)
+        # One flush serves all waiting changes. Waking the loop for each change of a flood can stall all servers for seconds.
+        if len(changes) == 1:
+            asyncio.run_coroutine_threadsafe(flush(), loop)
 
     instrument.listen(enqueue)
     return flush
