@@ -115,13 +115,18 @@ def quarantined_by_user(device: Device) -> None:
 @check(full=(ONE_NODE,), unless=Lacks.CODE)
 def quarantined_driver(device: Device) -> Steps:
     """It arrives although the driver is quarantined after its crashes"""
+    # PyVISA starts slowly. Beside the restarts of the other drivers, it may not crash often enough for a quarantine.
+    if device.driver.link == "visa":
+        yield lambda: None
     device.set("heater")
     device.instrument.inject(sensor=Fault.CRASHES_DRIVER)
     expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined", extra_s=120)
     device.trip()
     device.expect_state(power=0)
-    # An edit ends the quarantine.
     device.instrument.reset()
+    if device.driver.link != "visa":
+        yield lambda: None
+    # An edit ends the quarantine.
     device.keys["poll"] = "400ms"
     yield device.site.apply
 
