@@ -12,7 +12,7 @@ use crate::chaos::old_disks::OldDisks;
 use crate::chaos::workloads;
 use crate::harness::disk::{LoopDisk, SlowDisk, SmallDisk};
 use crate::harness::network::{LinkEnd, Links};
-use crate::harness::{cli, maintenance};
+use crate::harness::{cli, maintenance, wait};
 use crate::{Client, Cluster, Node};
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
@@ -443,6 +443,10 @@ impl Nemesis {
             }
             Step::Wait(time) => tokio::time::sleep(*time).await,
             Step::Settle => {
+                // A node with a full disk starts only after the repair. As after a restart, the time to settle counts from its start.
+                for node in self.small_disks.keys().map(|index| &cluster.nodes[*index]).filter(|node| node.is_running()) {
+                    wait::until(&format!("{} to start", node.name), 2 * wait::SOON, || node.client.ping()).await?;
+                }
                 if let Err(error) = cluster.wait_settled().await {
                     // A node may have been exiting when its limit was lifted.
                     ensure!(self.restart_exited(cluster)?, error);
