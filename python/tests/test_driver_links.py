@@ -10,6 +10,7 @@ import subprocess
 import sysconfig
 import termios
 import threading
+import time
 import tomllib
 from pathlib import Path
 
@@ -414,6 +415,34 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
     has_new_epoch.set()
     good(lab, "hall/m/pid", lambda new: new != pid)
     assert line.writes[:2] == ["TARGET 5", "CLEANUP 1"]
+
+
+def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_stop(stack, tmp_path, env):
+    is_armed, is_in_poll, may_answer = threading.Event(), threading.Event(), threading.Event()
+
+    class SlowLine(Line):
+        def answer(self, sent):
+            if sent.startswith(b"V?") and is_armed.is_set():
+                is_in_poll.set()
+                may_answer.wait()
+                self.values["V"] = 1
+            return super().answer(sent)
+
+    text = add_device(HEAD + "[segments.yard]\n", CODE, "slow", "Supply", link_to(stack, SlowLine(), "tcp"))
+    stack.callback(may_answer.set)
+    text = add_device(text, CODE, "door", "Door", "own")
+    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
+    pid = good(lab, "hall/slow/pid")
+    good(lab, "hall/door/opened")
+    is_armed.set()
+    until(is_in_poll.is_set, "a poll waits for the instrument")
+    site.apply(with_hosted(segment="hall"))
+    # A reading shortly before the stop's limit of 2 s extends the segment's recording, so no gap covers the door's pause.
+    time.sleep(1.8)
+    may_answer.set()
+    good(lab, "hall/slow/pid", lambda new: new != pid)
+    until(lambda: "not_owned" in site.cli("history", "hall/door/opened", "--json"), "the history marks the pause")
 
 
 def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):

@@ -23,7 +23,7 @@ use super::{Buses, Segment};
 use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Epoch, SessionId};
+use labkeeper_model::{BadReason, Epoch, SessionId};
 use labkeeper_ownership::assignment::{self, AssignmentMode, Step};
 use labkeeper_ownership::read_only::ReadOnlyPolling;
 use labkeeper_raft::Cluster;
@@ -381,7 +381,7 @@ impl SegmentManager {
             device_states
                 .iter()
                 .filter_map(|state| state.quarantined_device())
-                .for_each(|device| segment.recording.mark_quarantined(device, clock::boot()));
+                .for_each(|device| segment.recording.mark_not_polled(device, BadReason::Quarantined, clock::boot()));
             states.extend(device_states);
         }
         let has_failed = |segment: &&String| {

@@ -17,6 +17,8 @@ use futures::future::{BoxFuture, join_all};
 use labkeeper_drivers::bus::{BusHandle, KeptBus};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::SHUT_DOWN_TIMEOUT;
+use labkeeper_host::clock;
+use labkeeper_model::BadReason;
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_supervision::{ChildError, Children, CommandError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +26,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// How long a device may take to finish its commands in flight. It is the usual device timeout of 1 s, plus 50 %. A slower command is
 /// aborted. The next job determines that command's outcome, because it reads before it writes.
@@ -34,6 +36,8 @@ const FINISH_STEPS_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_mul(2);
 /// How long a bus may take to shut down if its devices do not respond, or this node has lost its path to the segment. It allows a
 /// round trip, and hardly delays a failover.
 const FAILING_SHUT_DOWN_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a device may go unread during a planned stop before its history shows that. An ordinary handover is quicker.
+const UNMARKED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The longest time that a planned stop waits for devices. A shared connection is also reset if its request takes longer than this.
 pub(super) const STOP_TIME_MAX: Duration = FINISH_STEPS_TIMEOUT.saturating_add(SHUT_DOWN_TIMEOUT);
 
@@ -157,7 +161,7 @@ impl RunningSegment {
             let buses: Vec<&BusHandle> = segment.factories().values().map(|bus| &bus.0).collect();
             let finished = join_all(buses.iter().map(|bus| wait_for_jobs(&segment, bus))).await;
             segment.handover.cancel();
-            let written = join_all(buses.iter().map(|bus| shut_down(&segment, bus))).await;
+            let written = shut_down_all(&segment, &buses).await;
             Ok(Ended::Segment { is_settled: !(was_edited || finished.contains(&false) || written.contains(&true)) })
         });
     }
@@ -199,6 +203,23 @@ async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
     let within = if devices.values().any(|device| capabilities(device).has_action_steps) { FINISH_STEPS_TIMEOUT } else { FINISH_TIMEOUT };
     let ends: Vec<_> = devices.keys().filter_map(|device| segment.runs.get(device)).map(|run| run.closed()).collect();
     timeout(within, join_all(ends)).await.is_ok()
+}
+
+/// Shuts the buses down together. The recording lasts until the slowest has ended, so it must show that the others have stopped polling.
+async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
+    let ends: Vec<_> = buses.iter().map(|bus| shut_down(segment, bus).shared()).collect();
+    let mut marks = vec![];
+    for (bus, end) in buses.iter().zip(ends.clone()) {
+        marks.push(async move {
+            end.await;
+            sleep(UNMARKED_PAUSE_MAX).await;
+            bus.spec().devices.keys().for_each(|device| segment.recording.mark_not_polled(device, BadReason::NotOwned, clock::boot()));
+        });
+    }
+    tokio::select! {
+        written = join_all(ends) => written,
+        never = join_all(marks).then(|_| std::future::pending()) => never,
+    }
 }
 
 fn shut_down(segment: &Segment, bus: &BusHandle) -> impl Future<Output = bool> + use<> {

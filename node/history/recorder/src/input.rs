@@ -182,11 +182,11 @@ impl Recording {
         }
     }
 
-    /// Marks all tags of a quarantined device as bad, because it is not polled and its last values do not hold. Idempotent.
-    pub fn mark_quarantined(&self, device: &Name, now: Moment) {
+    /// Marks all tags of a device as bad, because it is not polled and its last values do not hold. Idempotent.
+    pub fn mark_not_polled(&self, device: &Name, reason: BadReason, now: Moment) {
         for (_, input) in self.inputs.iter().filter(|(path, _)| path.device() == device.as_str()) {
             let mut filter = input.filter.lock();
-            let readings = filter.as_mut().map(|filter| filter.mark_bad(now, BadReason::Quarantined));
+            let readings = filter.as_mut().map(|filter| filter.mark_bad(now, reason));
             readings.into_iter().flatten().for_each(|reading| input.record(&reading));
         }
     }
