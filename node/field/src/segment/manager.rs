@@ -163,8 +163,12 @@ impl SegmentManager {
                     // While the same session keeps the segment, no other node is waiting for it.
                     let running = self.controlled.get(&segment);
                     let is_planned = assignments.contains_key(&segment) && running.map(|running| running.segment.session) == session;
-                    if !is_planned || self.stop(&segment).is_some() {
+                    if !is_planned {
                         self.disconnect(&segment).await?;
+                    } else if self.stop(&segment).is_some() {
+                        self.disconnect(&segment).await?;
+                        // The next recording starts at once, and would hide the samples of this one that share its first millisecond.
+                        sleep(Duration::from_millis(1)).await;
                     }
                 }
                 Step::Release { segment, epoch } => self.release(session, segment, epoch).await?,
