@@ -417,6 +417,17 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
     assert line.writes[:2] == ["TARGET 5", "CLEANUP 1"]
 
 
+@pytest.mark.parametrize("kind", ["tcp", "serial"])
+def test_history_has_the_value_that_close_pushes(stack, tmp_path, env, kind):
+    text = add_device(HEAD + "[segments.yard]\n", CODE, "s", "ClosingSupply", link_to(stack, Line(), kind))
+    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
+    pid = good(lab, "hall/s/pid")
+    site.apply(with_hosted(segment="hall"))
+    good(lab, "hall/s/pid", lambda new: new != pid)
+    until(lambda: "12345" in site.cli("history", "hall/s/last", "--json"), "the history has the value")
+
+
 def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_stop(stack, tmp_path, env):
     is_armed, is_in_poll, may_answer = threading.Event(), threading.Event(), threading.Event()
 

@@ -66,6 +66,15 @@ def test_pushes_respect_their_credit_and_count_every_drop():
         assert [value for _, value in sent[:CREDIT]] == list(range(CREDIT)), seed
 
 
+def test_last_pushes_count_the_samples_that_have_no_credit():
+    pushes = Pushes()
+    for value in range(CREDIT + 3):
+        pushes.add("a", value)
+    assert [(len(batch.samples), batch.dropped) for batch in pushes.take_all()] == [(CREDIT, {}), (0, {"a": 3})]
+    pushes.grant(10)
+    assert not pushes.is_ready()
+
+
 def test_lines_do_not_depend_on_chunking():
     for seed in range(200):
         rng, link = random.Random(seed), Link()

@@ -91,6 +91,13 @@ class WatchingMagnet(Magnet):
             self.ask("FIELD")
 
 
+class ClosingSupply(Supply):
+    last = Pushed(float)
+
+    def close(self) -> None:
+        self.push("last", 12345.0)
+
+
 class Door(Driver):
     level = 0.0
 

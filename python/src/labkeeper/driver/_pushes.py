@@ -80,3 +80,12 @@ class Pushes:
     def take(self) -> Batch:
         """Returns the next message, which is empty if nothing may be sent."""
         return self._ready.popleft() if self._ready else Batch()
+
+    def take_all(self) -> list[Batch]:
+        """Returns the last messages of a process. The samples that still wait for credit count as dropped."""
+        batches = list(self._ready)
+        if self._newest:
+            batches.append(Batch(dropped={name: replaced + 1 for name, (_, replaced) in self._newest.items()}))
+        self._ready.clear()
+        self._newest.clear()
+        return batches

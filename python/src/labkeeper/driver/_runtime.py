@@ -34,7 +34,7 @@ from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused, require_method_thread
 from ._long_setters import LongSetters
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
-from ._pushes import Columns, Pushes
+from ._pushes import Batch, Columns, Pushes
 from ._transactions import Transactions
 from ._transports import TRANSPORTS, Transport
 
@@ -115,6 +115,7 @@ class Runtime:
         self._ask_lock = threading.Lock()
         self._has_new_event = False
         self._pushes, self._push_condition = Pushes(), threading.Condition()
+        self._push_order = threading.Lock()  # Held from taking a batch until it is sent.
         self._timer: KillTimer | None = None
         self._until, self._timer_lock = 0, threading.Lock()
 
@@ -220,21 +221,34 @@ class Runtime:
             with self._push_condition:
                 self._push_condition.wait_for(lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S)
                 self._has_new_event = False
-                batch = self._pushes.take()
-            blocks = [
-                {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]} for times, columns in batch.blocks
-            ]
-            self.send(
-                push={
-                    "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
-                    "blocks": blocks,
-                    "dropped": sum(batch.dropped.values()),
-                    "dropped_by_tag": batch.dropped,
-                    "sent_s": time.monotonic(),
-                    "has_event": self._events.is_waiting(),
-                    "has_due_setter": self._long_setters.is_due(),
-                }
-            )
+            with self._push_order:
+                with self._push_condition:
+                    batch = self._pushes.take()
+                self._send_batch(batch)
+
+    def _send_last_pushes(self) -> None:
+        """Sends what has been pushed so far. The node ends the process as soon as it has the response to the last request."""
+        with self._push_order:
+            with self._push_condition:
+                batches = self._pushes.take_all()
+            for batch in batches:
+                self._send_batch(batch)
+
+    def _send_batch(self, batch: Batch) -> None:
+        blocks = [
+            {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]} for times, columns in batch.blocks
+        ]
+        self.send(
+            push={
+                "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
+                "blocks": blocks,
+                "dropped": sum(batch.dropped.values()),
+                "dropped_by_tag": batch.dropped,
+                "sent_s": time.monotonic(),
+                "has_event": self._events.is_waiting(),
+                "has_due_setter": self._long_setters.is_due(),
+            }
+        )
 
     def _handle_or_interrupt(self, request: Any) -> dict[str, Any]:
         kind = request.WhichOneof("kind")
@@ -295,6 +309,8 @@ class Runtime:
                         self._long_setters.end_all("its device was reconfigured or handed over")
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
+                    if request.close:
+                        self._send_last_pushes()
                     if isinstance(self._driver.link, NodeLink | Transport):
                         self._driver.link.close()
                     if self._transport:
