@@ -66,11 +66,15 @@ def test_pushes_respect_their_credit_and_count_every_drop():
         assert [value for _, value in sent[:CREDIT]] == list(range(CREDIT)), seed
 
 
-def test_last_pushes_count_the_samples_that_have_no_credit():
+def test_discarded_pushes_are_counted_with_and_without_credit():
     pushes = Pushes()
-    for value in range(CREDIT + 3):
+    pushes.start(10)
+    pushes.add_block([1.0, 2.0], {"a": [1, 2], "b": [1, 2]})
+    for value in range(2 * CREDIT):
         pushes.add("a", value)
-    assert [(len(batch.samples), batch.dropped) for batch in pushes.take_all()] == [(CREDIT, {}), (0, {"a": 3})]
+    pushes.grant(1)
+    pushes.add("c", 1)
+    assert pushes.discard().dropped == {"a": 2 * CREDIT + 2, "b": 2, "c": 1}
     pushes.grant(10)
     assert not pushes.is_ready()
 

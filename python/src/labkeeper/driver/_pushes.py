@@ -1,6 +1,6 @@
 """Flow control for pushed samples, without I/O. All samples are sent while there is credit, and otherwise only the newest of each tag."""
 
-from collections import deque
+from collections import Counter, deque
 from dataclasses import dataclass, field
 
 from ._class import Value
@@ -81,11 +81,14 @@ class Pushes:
         """Returns the next message, which is empty if nothing may be sent."""
         return self._ready.popleft() if self._ready else Batch()
 
-    def take_all(self) -> list[Batch]:
-        """Returns the last messages of a process. The samples that still wait for credit count as dropped."""
-        batches = list(self._ready)
-        if self._newest:
-            batches.append(Batch(dropped={name: replaced + 1 for name, (_, replaced) in self._newest.items()}))
+    def discard(self) -> Batch:
+        """Gives up all waiting samples, and returns the message that counts them."""
+        dropped = Counter({name: replaced + 1 for name, (_, replaced) in self._newest.items()})
+        for batch in self._ready:
+            dropped.update(batch.dropped)
+            dropped.update(name for name, _ in batch.samples)
+            for times, columns in batch.blocks:
+                dropped.update(dict.fromkeys(columns, len(times)))
         self._ready.clear()
         self._newest.clear()
-        return batches
+        return Batch(dropped=dict(dropped))

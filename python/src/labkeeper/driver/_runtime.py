@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -43,6 +44,8 @@ if TYPE_CHECKING:
 
 # Twice the heartbeat rate that the protocol requires. `driver check` uses the gaps between heartbeats to measure how long the GIL is held.
 ALIVE_EVERY_S = 0.5
+# How long a stopping process sends its waiting samples. The devices of a shared link close in turn, and have 2 s in total.
+LAST_PUSHES_S = 0.2
 # The requests that a safe value may interrupt. It needs the others, such as `open`, to finish.
 INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "handle_restricted_event", "resume_setter"}
 # The responses of a gate to a connection that does not begin with a claim.
@@ -221,34 +224,34 @@ class Runtime:
             with self._push_condition:
                 self._push_condition.wait_for(lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S)
                 self._has_new_event = False
-            with self._push_order:
-                with self._push_condition:
-                    batch = self._pushes.take()
-                self._send_batch(batch)
+            self._send_batch(self._pushes.take)
 
     def _send_last_pushes(self) -> None:
-        """Sends what has been pushed so far. The node ends the process as soon as it has the response to the last request."""
+        """Sends the waiting samples, or at least their number. The node ends the process as soon as it has the last response."""
+        until = time.monotonic() + LAST_PUSHES_S
+        while self._pushes.is_ready() and time.monotonic() < until:
+            self._send_batch(self._pushes.take)
+        self._send_batch(self._pushes.discard)
+
+    def _send_batch(self, take: Callable[[], Batch]) -> None:
         with self._push_order:
             with self._push_condition:
-                batches = self._pushes.take_all()
-            for batch in batches:
-                self._send_batch(batch)
+                batch = take()
+            self.send(push=self._push_message(batch))
 
-    def _send_batch(self, batch: Batch) -> None:
+    def _push_message(self, batch: Batch) -> dict[str, Any]:
         blocks = [
             {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]} for times, columns in batch.blocks
         ]
-        self.send(
-            push={
-                "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
-                "blocks": blocks,
-                "dropped": sum(batch.dropped.values()),
-                "dropped_by_tag": batch.dropped,
-                "sent_s": time.monotonic(),
-                "has_event": self._events.is_waiting(),
-                "has_due_setter": self._long_setters.is_due(),
-            }
-        )
+        return {
+            "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
+            "blocks": blocks,
+            "dropped": sum(batch.dropped.values()),
+            "dropped_by_tag": batch.dropped,
+            "sent_s": time.monotonic(),
+            "has_event": self._events.is_waiting(),
+            "has_due_setter": self._long_setters.is_due(),
+        }
 
     def _handle_or_interrupt(self, request: Any) -> dict[str, Any]:
         kind = request.WhichOneof("kind")
@@ -309,7 +312,8 @@ class Runtime:
                         self._long_setters.end_all("its device was reconfigured or handed over")
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
-                    if request.close:
+                    # Before version 0.4, a node sends the same request for a reconnect.
+                    if request.close and self._guard.is_active:
                         self._send_last_pushes()
                     if isinstance(self._driver.link, NodeLink | Transport):
                         self._driver.link.close()
